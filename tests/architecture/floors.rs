@@ -127,7 +127,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (
         "src/engine/tools/backup",
-        "bucket digest warning < checksums listing place < identity storage < archive notice pool reach < \
+        "bucket digest steady warning < checksums listing place < identity storage < archive notice pool reach < \
          catalog read_ahead replay verified < in_place restore timeline < generations < lineage spool sweep \
          < adding history removal verify < create route < cluster continuous moment",
     ),

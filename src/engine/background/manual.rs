@@ -156,7 +156,7 @@ fn is_done(core: &Core, keyspace: &KeyspaceState, context: &PickContext<'_>, met
             || table.properties().user_keys < meta.entries
     };
     // Such a keyspace learns of its damaged tables from compactions.
-    let is_damaged = || options.keep_unreadable && table.verify().is_err();
+    let is_damaged = || options.keep_unreadable && core.caches.tables.slot(meta).verify().is_err();
     compaction::has_last_layout(&table, options)
         && (meta.is_value_table()
             || !(may_lose_entries() || lacks_collected || is_outdated(core, keyspace, meta)))

@@ -484,6 +484,11 @@ impl VersionSet {
     /// # Errors
     /// `Corruption` or `MissingFile` if the MANIFEST or CURRENT is damaged or lost. `Io`.
     pub(crate) fn verify(&self) -> Result<()> {
+        self.verify_in(&*self.env, &self.dir)
+    }
+
+    /// Like [`verify`](VersionSet::verify), for CURRENT and the MANIFEST in `dir`, which may be copies.
+    pub(crate) fn verify_in(&self, env: &dyn Env, dir: &Path) -> Result<()> {
         let log = std_lock(&self.log);
         let (mode, written) = match &*log {
             Log::Open(manifest) => (Recovery::Absolute, Some((manifest.number, manifest.len))),
@@ -493,13 +498,16 @@ impl VersionSet {
                 (Recovery::TolerateTornTail, None)
             }
         };
-        let loaded = log::load(&*self.env, &self.dir, &self.keys, mode, &Arc::default())?;
+        let loaded = log::load(env, dir, &self.keys, mode, &Arc::default())?;
+        if matches!(*log, Log::Loaded(number, end) if loaded.number == number && loaded.offset < end) {
+            return Err(Error::corruption(&loaded.path, loaded.offset, "an edit that was read here is lost"));
+        }
         let Some((number, written)) = written else { return Ok(()) };
         if loaded.number != number {
             let what = format!("it names MANIFEST {}, but {number} is in force", loaded.number);
-            return Err(Error::corruption(&FileName::Current.path(&self.dir), 0, what));
+            return Err(Error::corruption(&FileName::Current.path(dir), 0, what));
         }
-        let len = self.env.file_len(&loaded.path).map_err(|e| Error::io(&loaded.path, "look at", e))?;
+        let len = env.file_len(&loaded.path).map_err(|e| Error::io(&loaded.path, "look at", e))?;
         if len < written {
             let what = format!("it has {len} bytes, but {written} were written");
             return Err(Error::corruption(&loaded.path, len, what));

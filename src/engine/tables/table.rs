@@ -163,11 +163,6 @@ impl Table {
         self.reader.raw_block_at(user_key, trailer).map_err(|e| self.fail(e))
     }
 
-    /// See [`TableReader::verify`].
-    pub(crate) fn verify(&self) -> Result<()> {
-        self.reader.verify().map_err(|e| self.fail(e))
-    }
-
     /// Translates a position for the format's cursor, which does not know the corrected bounds and sequence
     /// number.
     #[inline]

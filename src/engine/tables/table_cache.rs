@@ -145,6 +145,11 @@ impl TableCache {
         Ok((&**self.shared.format(&file.path(), meta)?, file.open_direct()?))
     }
 
+    /// Verifies `file`, which should have the bytes of a table. Errors name `path`.
+    pub(crate) fn verify_file(&self, meta: &FileMeta, file: Arc<dyn ByteSource>, path: &Path) -> Result<()> {
+        self.shared.verify_file(meta, file, path)
+    }
+
     /// The slot of this table. Opens no file.
     pub(crate) fn slot(&self, meta: &Arc<FileMeta>) -> Arc<TableSlot> {
         // `TableSlot::drop` locks `slots` too. So a slot that does not match `meta` must be dropped after the
@@ -253,6 +258,12 @@ impl TableCacheInner {
         }
     }
 
+    fn verify_file(&self, meta: &FileMeta, file: Arc<dyn ByteSource>, path: &Path) -> Result<()> {
+        let plain = self.keys.open_table(file, path, meta.key_source.as_ref())?;
+        let reader = self.format(path, meta)?.open(BlockSource::new(plain));
+        reader.and_then(|reader| reader.verify()).map_err(|error| read_error(meta, path, error))
+    }
+
     fn format(&self, path: &Path, meta: &FileMeta) -> Result<&Arc<dyn TableFormat>> {
         self.formats.by_id(meta.format).ok_or_else(|| {
             let what = format!(
@@ -312,6 +323,11 @@ impl TableSlot {
             Some(table) => Ok(table),
             None => Ok(held.insert(self.open()?)),
         }
+    }
+
+    /// Verifies all of the file. That takes a new reader, because an open one has parts of it in memory.
+    pub(crate) fn verify(&self) -> Result<()> {
+        self.shared.verify_file(&self.meta, self.file.bytes(false)?, &self.file.path())
     }
 
     /// [`Table::runs`] for a scan, with the errors of [`table`](TableSlot::table).

@@ -5,7 +5,7 @@
 //!    operating system, and the store's state and the end of the log are noted. The state pins its tables.
 //!    Log segments are kept until they are copied.
 //! 3. Writing continues. Tables are linked, the log is copied up to the noted end, and a MANIFEST with the
-//!    noted state is written.
+//!    noted state is written. Whatever was copied is read back and verified.
 //!
 //! The copy is made in a directory with a temporary name, which is synced and renamed at the end. So a crash
 //! leaves a complete copy or none.
@@ -17,12 +17,13 @@ use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::fs::{self, Env, foreign, refuses_links};
 use crate::key_file;
-use crate::manifest::{self, StoreState};
+use crate::manifest::{self, DataFile, StoreState};
+use crate::options::Recovery;
 use crate::record::{LogKind, Salvage};
-use crate::store::Core;
 use crate::store::directory::{UNFINISHED_CHECKPOINT, create_dir, sync_parent};
+use crate::store::{Core, known_log};
 use crate::sync::std_lock;
-use crate::wal::LogFiles;
+use crate::wal::{self, LogFiles};
 use esker_table::SeqNo;
 use std::path::{Path, PathBuf};
 
@@ -59,8 +60,8 @@ impl Db {
     ///
     /// # Errors
     /// `NotEmpty` if `to` exists, or if the temporary directory exists and holds anything but an unfinished
-    /// checkpoint. `MissingFile` or `Corruption` if a segment of the log is missing or damaged. `ReadOnly`,
-    /// `Closed`, `Io`.
+    /// checkpoint. `MissingFile` or `Corruption` if a segment of the log, or a table that must be copied, is
+    /// missing or damaged. `ReadOnly`, `Closed`, `Io`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -143,13 +144,8 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
             .all(|named| moment.segments.iter().any(|(number, _)| number == named)),
         "a copy lacks a segment that its MANIFEST names"
     );
-    for file in moment.state.files() {
-        link(env, &core.store.versions.path(file), &file.name().path(tmp), file.len())?;
-    }
-    for &(number, len) in &moment.segments {
-        let name = FileName::Wal(number);
-        copy(env, &name.path(&core.store.dir), &name.path(tmp), len)?;
-    }
+    moment.state.files().try_for_each(|file| link(core, file, tmp))?;
+    copy_log(core, &moment.segments, &moment.state, Recovery::Absolute, tmp)?;
     std_lock(&core.retention).for_a_copy().write(env, tmp, &moment.keys)?;
     key_file::save(env, tmp, &moment.keys)?;
     let current = manifest::write_store(env, tmp, &moment.keys, &moment.state)?;
@@ -162,30 +158,64 @@ fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     let (_still, env, dir) = (core.hold_still(), core.store.env.as_ref(), &core.store.dir);
     let (state, keys) = (core.store.versions.state(), resting_keys(core)?);
     sync_resting(core)?;
-    for file in state.files() {
-        link(env, &core.store.versions.path(file), &file.name().path(tmp), file.len())?;
-    }
+    state.files().try_for_each(|file| link(core, file, tmp))?;
     std_lock(&core.retention).for_a_copy().write(env, tmp, &keys)?;
     key_file::save(env, tmp, &keys)?;
-    let current = manifest::read_current(env, dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
+    let current = copy_manifest(core, env, tmp)?;
     manifest::Bypassed::write_for(&state, current, env, tmp, &keys)?;
-    let segments = crate::wal::list(env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal);
-    segments.map(FileName::Wal).chain([FileName::Manifest(current), FileName::Current]).try_for_each(|name| {
+    let numbers = wal::list(env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal);
+    let segments = numbers.map(|number| Ok((number, len_of(env, &FileName::Wal(number).path(dir))?)));
+    copy_log(core, &segments.collect::<Result<Vec<_>>>()?, &state, Recovery::TolerateTornTail, tmp)
+}
+
+/// Copies the MANIFEST of a store that is opened read-only, and CURRENT, into `to` of `target`. Verifies the
+/// copies, and returns the MANIFEST's number.
+pub(super) fn copy_manifest(core: &Core, target: &dyn Env, to: &Path) -> Result<u64> {
+    let (env, dir) = (&*core.store.env, &core.store.dir);
+    let current = manifest::read_current(env, dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
+    for name in [FileName::Manifest(current), FileName::Current] {
         let from = name.path(dir);
-        copy(
-            env,
-            &from,
-            &name.path(tmp),
-            env.file_len(&from).map_err(|error| Error::io(&from, "look at", error))?,
-        )
-    })
+        copy(env, &from, len_of(env, &from)?, target, &name.path(to))?;
+    }
+    core.store.versions.verify_in(target, to).map_err(in_original(core))?;
+    Ok(current)
+}
+
+/// Copies segments, each given by its number and its length. Then reads the copies as an opening would.
+fn copy_log(
+    core: &Core,
+    segments: &[(u64, u64)],
+    state: &StoreState,
+    mode: Recovery,
+    tmp: &Path,
+) -> Result<()> {
+    let files @ LogFiles { env, dir, .. } = core.store.log_files();
+    for &(number, len) in segments {
+        let name = FileName::Wal(number);
+        copy(env, &name.path(dir), len, env, &name.path(tmp))?;
+    }
+    let numbers = Vec::from_iter(segments.iter().map(|(number, _)| *number));
+    let copies = LogFiles { dir: tmp, ..files };
+    wal::replay(copies, &numbers, mode, &known_log(state), &mut |_, _, _| Ok(()))
+        .map_err(in_original(core))?;
+    Ok(())
+}
+
+/// Makes an error about a damaged copy name the store's own file, because the copy will be gone.
+fn in_original(core: &Core) -> impl Fn(Error) -> Error {
+    |error| match error {
+        Error::Corruption { path, offset, what } => {
+            Error::corruption(&core.store.dir.join(path.file_name().unwrap_or_default()), offset, what)
+        }
+        error => error,
+    }
 }
 
 /// Syncs the log and the MANIFEST of a store that is opened read-only. Its writer may not have done so. A
 /// backup with writes that a power loss then undoes would make the store look rolled back.
 pub(super) fn sync_resting(core: &Core) -> Result<()> {
     let (env, dir) = (&*core.store.env, &core.store.dir);
-    let segments = crate::wal::list(env, dir)?.into_iter().map(FileName::Wal);
+    let segments = wal::list(env, dir)?.into_iter().map(FileName::Wal);
     for name in segments.chain(manifest::read_current(env, dir)?.map(FileName::Manifest)) {
         // The writer may have removed the file. A store whose device fails needs the copy all the more.
         let _ = env.sync_beside_writer(&name.path(dir));
@@ -247,7 +277,7 @@ impl Moment {
                 // any time.
                 _ => match left.get(&number) {
                     Some(len) => *len,
-                    None => env.file_len(&path).map_err(|error| Error::io(&path, "look at", error))?,
+                    None => len_of(env, &path)?,
                 },
             };
             segments.push((number, len));
@@ -267,7 +297,7 @@ impl Moment {
 /// `MissingFile` if one of them is missing, and `Corruption` if a header is damaged: the copy would silently
 /// lack entries. `Unsupported`. `Io`.
 fn chain(LogFiles { env, dir, keys }: LogFiles<'_>, state: &StoreState, last: u64) -> Result<Vec<u64>> {
-    let mut segments = crate::wal::list(env, dir)?;
+    let mut segments = wal::list(env, dir)?;
     segments.retain(|&number| number >= state.oldest_wal && number <= last);
     let missing = |number: u64| {
         let what = "the checkpoint needs this segment of the log".to_owned();
@@ -297,18 +327,26 @@ fn chain(LogFiles { env, dir, keys }: LogFiles<'_>, state: &StoreState, last: u6
     Ok(segments)
 }
 
-/// Links a file, or copies it if the file system does not support links.
-fn link(env: &dyn Env, from: &Path, to: &Path, len: u64) -> Result<()> {
-    match env.hard_link(from, to) {
-        Ok(()) => Ok(()),
-        Err(error) if refuses_links(error.kind()) => copy(env, from, to, len),
-        Err(error) => Err(Error::io(to, "link", error)),
+/// Links a table into `tmp`. If the file system does not support links, copies it and verifies the copy.
+fn link(core: &Core, file: DataFile<'_>, tmp: &Path) -> Result<()> {
+    let (env, DataFile::Table(table)) = (&*core.store.env, file);
+    let (from, to) = (core.store.versions.path(file), file.name().path(tmp));
+    match env.hard_link(&from, &to) {
+        Err(error) if refuses_links(error.kind()) => copy(env, &from, file.len(), env, &to)?,
+        linked => return linked.map_err(|error| Error::io(&to, "link", error)),
     }
+    let copied = env.open(&to).map_err(|error| Error::io(&to, "open", error))?;
+    core.caches.tables.verify_file(table, copied, &from)
 }
 
-fn copy(env: &dyn Env, from: &Path, to: &Path, len: u64) -> Result<()> {
+fn len_of(env: &dyn Env, path: &Path) -> Result<u64> {
+    env.file_len(path).map_err(|error| Error::io(path, "look at", error))
+}
+
+/// Copies the first `len` bytes of a file to the file `to` of `target`.
+fn copy(env: &dyn Env, from: &Path, len: u64, target: &dyn Env, to: &Path) -> Result<()> {
     let source = env.open(from).map_err(|error| Error::io(from, "open", error))?;
-    let file = env.create(to).map_err(|error| Error::io(to, "create", error))?;
+    let file = target.create(to).map_err(|error| Error::io(to, "create", error))?;
     fs::copy_front(&*source, from, len, &|bytes| {
         file.append(bytes).map_err(|error| Error::io(to, "write", error))
     })?;

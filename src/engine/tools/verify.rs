@@ -117,14 +117,14 @@ pub(super) fn verify(core: &Core, wanted: impl Fn(u64) -> bool) -> Result<Verify
     report.note(core.store.versions.verify())?;
     report.note(key_file::verify(&*core.store.env, &core.store.dir, core.store.keys()))?;
     let log = verify_log(core);
-    report.log_records = report.note(log)?.unwrap_or(0);
+    report.log_records = report.note(log)?.map_or(0, |replay| replay.records);
     Ok(report)
 }
 
 fn verify_table(core: &Core, meta: &Arc<FileMeta>, report: &mut VerifyReport) -> Result<()> {
     let slot = core.caches.tables.slot(meta);
     let Some(table) = report.note(slot.table())? else { return Ok(()) };
-    if report.note(table.verify())?.is_none() {
+    if report.note(slot.verify())?.is_none() {
         return Ok(());
     }
     let properties = table.properties();
@@ -140,8 +140,8 @@ fn verify_table(core: &Core, meta: &Arc<FileMeta>, report: &mut VerifyReport) ->
     Ok(())
 }
 
-/// Returns how many records of the log were read.
-pub(super) fn verify_log(core: &Core) -> Result<u64> {
+/// Reads the part of the log that the store needs.
+pub(super) fn verify_log(core: &Core) -> Result<wal::Replay> {
     let (env, committer) = (core.store.env.as_ref(), &core.committer);
     // A store that was opened read-only removes no segments.
     let _keep = (!core.read_only).then(|| KeepLog::new(core));
@@ -155,5 +155,5 @@ pub(super) fn verify_log(core: &Core) -> Result<u64> {
     let needed = |number: &u64| (known.oldest..=newest).contains(number);
     let segments: Vec<u64> = wal::list(env, &core.store.dir)?.into_iter().filter(needed).collect();
     let mode = Recovery::TolerateTornTail;
-    Ok(wal::replay(core.store.log_files(), &segments, mode, &known, &mut |_, _, _| Ok(()))?.records)
+    wal::replay(core.store.log_files(), &segments, mode, &known, &mut |_, _, _| Ok(()))
 }

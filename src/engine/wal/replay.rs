@@ -111,6 +111,25 @@ impl Replay {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress(BTreeMap<u64, Scanned>);
 
+impl Progress {
+    /// Checks that `file` has intact records as far as the replay has read segment `number`, or to its own
+    /// end.
+    ///
+    /// # Errors
+    /// `Corruption`. `Io`.
+    pub(crate) fn verify(&self, files: LogFiles<'_>, number: u64, file: Arc<dyn ByteSource>) -> Result<()> {
+        let end = self.0.get(&number).map_or(0, |scanned| scanned.end).min(file.len());
+        if end == 0 {
+            return Ok(());
+        }
+        let expect = Expect { kind: LogKind::Wal, number, recovery: Recovery::Absolute, synced: end };
+        let path = FileName::Wal(number).path(files.dir);
+        let mut reader = LogReader::open_up_to(file, &path, expect, files.keys, end)?;
+        while reader.next()?.is_some() {}
+        Ok(())
+    }
+}
+
 /// What the records of a segment have shown so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Scanned {

@@ -4,6 +4,7 @@
 //! `ESKER_CORRUPTION_FULL=1` tries every byte of every file. Without it, the tests try every byte of short
 //! files and some bytes of longer ones.
 
+mod after_reads;
 mod deletes;
 mod growth;
 mod live;

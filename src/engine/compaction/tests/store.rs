@@ -377,7 +377,7 @@ impl Store {
         for meta in version.tables() {
             let slot = self.tables.slot(meta);
             let table = slot.table().unwrap();
-            table.verify().unwrap();
+            slot.verify().unwrap();
             let mut runs = table.runs(&ReadOptions::default());
             let mut run = Run::new();
             let mut entries = 0;

@@ -15,6 +15,7 @@ use super::generations::Backups;
 use super::identity::IdentityFile;
 use super::place::BackupPlace;
 use super::pool::Stored;
+use super::steady::SteadyFile;
 use super::storage::Storage;
 use crate::api::Db;
 use crate::encryption::Keys;
@@ -27,7 +28,7 @@ use crate::manifest::{self, DataFile, StoreState};
 use crate::options::Recovery;
 use crate::store::{Core, known_log};
 use crate::sync::std_lock;
-use crate::tools::checkpoint::{KeepLog, Moment, resting_keys, sync_resting};
+use crate::tools::checkpoint::{KeepLog, Moment, copy_manifest, resting_keys, sync_resting};
 use crate::tools::verify::verify_log;
 use crate::wal;
 use esker_table::ByteSource;
@@ -253,23 +254,19 @@ impl Run<'_> {
         }
         // The MANIFEST of a read-only store may have fields that this version does not know. So it is copied
         // as it is.
-        let (env, dir): (&dyn Env, &Path) = if core.read_only {
-            core.store.versions.verify()?;
-            (self.env, &core.store.dir)
+        let dir = Path::new(DIRECTORY);
+        let current = if core.read_only {
+            copy_manifest(core, &self.scratch, dir)?
         } else {
-            manifest::write_store(&self.scratch, DIRECTORY.as_ref(), keys, state)?;
-            (&self.scratch, DIRECTORY.as_ref())
+            manifest::write_store(&self.scratch, dir, keys, state)?
         };
-        let current =
-            manifest::read_current(env, dir)?.ok_or_else(|| Error::NoStore { path: dir.to_owned() })?;
         for name in [FileName::Manifest(current).to_string(), CURRENT.to_owned()] {
-            let pieces = self.add_whole(env, dir, &name)?;
+            let pieces = self.add_scratch(&name)?;
             self.files.insert(name, pieces);
         }
         // A restore makes this file from the MANIFEST, unless it would need a key for that.
-        let dir = Path::new(DIRECTORY);
         if keys.is_encrypted() && manifest::Bypassed::write_for(state, current, &self.scratch, dir, keys)? {
-            let pieces = self.add_whole(&self.scratch, dir, BYPASSED)?;
+            let pieces = self.add_scratch(BYPASSED)?;
             self.files.insert(BYPASSED.to_owned(), pieces);
         }
         debug_assert!(
@@ -287,9 +284,22 @@ impl Run<'_> {
             return Ok(vec![shared]);
         }
         self.check_room(state)?;
-        let (path, check) =
-            (core.store.versions.path(file), || core.caches.tables.slot(table).table()?.verify());
-        self.new.add(&name, Content::of(&*open(self.env, &path)?, &path, file.len()), check)
+        let path = core.store.versions.path(file);
+        let bytes = SteadyFile::new(open(self.env, &path)?, file.len());
+        let check = || core.caches.tables.verify_file(table, bytes.clone(), &path);
+        self.new.add(&name, Content::of(&*bytes, &path, file.len()), check)
+    }
+
+    /// Adds the first `len` bytes of a segment, which must be as intact as `replay` has found them.
+    fn add_segment(
+        &self,
+        (number, len, file): &(u64, u64, Arc<dyn ByteSource>),
+        replay: &wal::Replay,
+    ) -> Result<(String, Vec<Stored>)> {
+        let (name, files) = (FileName::Wal(*number), self.core.store.log_files());
+        let (bytes, path) = (SteadyFile::new(file.clone(), *len), name.path(files.dir));
+        let check = || replay.progress.verify(files, *number, bytes.clone());
+        Ok((name.to_string(), self.new.add(&name.to_string(), Content::of(&*bytes, &path, *len), check)?))
     }
 
     /// After the store was closed, another process may remove its files.
@@ -327,7 +337,7 @@ impl Run<'_> {
         key_file::save(&self.scratch, dir, keys)?;
         let key_files = KEY_FILES.into_iter().filter(|_| keys.is_encrypted());
         for name in ledger.has_file().then_some(CHANGES).into_iter().chain(key_files) {
-            let pieces = self.add_whole(&self.scratch, dir, name)?;
+            let pieces = self.add_scratch(name)?;
             self.files.insert(name.to_owned(), pieces);
         }
         Ok(())
@@ -342,7 +352,7 @@ impl Run<'_> {
         // store whose device fails needs the backup all the more.
         let _ = self.core.committer.sync_under_locks(self.core.committer.log_end().0);
         let numbers: Vec<u64> = segments.iter().map(|(number, _)| *number).collect();
-        wal::replay(
+        let replay = wal::replay(
             self.core.store.log_files(),
             &numbers,
             Recovery::Absolute,
@@ -357,15 +367,8 @@ impl Run<'_> {
             if left == 0 {
                 drop(keep.take());
             }
-            let added = self.new.backups.storage.for_each(&opened, |(number, len, file)| {
-                let name = FileName::Wal(*number);
-                let pieces = self.new.add(
-                    &name.to_string(),
-                    Content::of(&**file, &name.path(dir), *len),
-                    || Ok(()),
-                )?;
-                Ok((name.to_string(), pieces))
-            })?;
+            let added =
+                self.new.backups.storage.for_each(&opened, |segment| self.add_segment(segment, &replay))?;
             self.files.extend(added);
         }
         Ok(Captured { state, keys, seqno, millis })
@@ -375,22 +378,22 @@ impl Run<'_> {
     /// have been opened long ago.
     fn copy_resting_log(&mut self) -> Result<Captured> {
         let millis = self.env.now_millis();
-        verify_log(self.core)?;
+        let replay = verify_log(self.core)?;
         sync_resting(self.core)?;
         let (state, dir) = (self.core.store.versions.state(), &self.core.store.dir);
         for number in wal::list(self.env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal) {
-            let name = FileName::Wal(number).to_string();
-            let pieces = self.add_whole(self.env, dir, &name)?;
+            let file = open(self.env, &FileName::Wal(number).path(dir))?;
+            let (name, pieces) = self.add_segment(&(number, file.len(), file), &replay)?;
             self.files.insert(name, pieces);
         }
         Ok(Captured { state, keys: resting_keys(self.core)?, seqno: self.core.committer.visible(), millis })
     }
 
-    /// Adds the file `name` in `dir` to the pool. See [`NewGeneration::add`].
-    fn add_whole(&self, env: &dyn Env, dir: &Path, name: &str) -> Result<Vec<Stored>> {
-        let path = dir.join(name);
-        let len = env.file_len(&path).map_err(|error| Error::io(&path, "look at", error))?;
-        self.new.add(name, Content::of(&*open(env, &path)?, &path, len), || Ok(()))
+    /// Adds a file that was made in memory to the pool. See [`NewGeneration::add`].
+    fn add_scratch(&self, name: &str) -> Result<Vec<Stored>> {
+        let path = Path::new(DIRECTORY).join(name);
+        let file = open(&self.scratch, &path)?;
+        self.new.add(name, Content::of(&*file, &path, file.len()), || Ok(()))
     }
 }
 

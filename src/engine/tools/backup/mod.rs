@@ -36,6 +36,7 @@ mod replay;
 mod restore;
 mod route;
 mod spool;
+mod steady;
 mod storage;
 mod sweep;
 mod timeline;
