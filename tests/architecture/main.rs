@@ -82,6 +82,7 @@ const UNSAFE_TEST_FILES: &[&str] = &[
     "src/librocksdb/tests/loans.rs",
     "src/rocksdb/tests/forks.rs",
     "tests/store/forks.rs",
+    "tests/stress/rot/kernel.rs",
     "tests/support/counting.rs",
 ];
 

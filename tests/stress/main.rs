@@ -4,7 +4,8 @@
 //!
 //! A case has one writer. `threads`, `writers`, `transactions` and `serializable` test what several writers
 //! do to each other. `recovery` tests whether stores get out of a full disk, and what background work costs.
-//! `histories` tests restores after stores were restarted, wiped and restored into one place.
+//! `histories` tests restores after stores were restarted, wiped and restored into one place. `rot`
+//! flips bits.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -13,6 +14,7 @@ mod campaign;
 mod every_call;
 mod histories;
 mod recovery;
+mod rot;
 mod serializable;
 mod surface;
 mod threads;
