@@ -1,5 +1,6 @@
 //! [`Shape`]: the options of a store, and the pairs that it gets.
 
+use esker::memory::Cache;
 use esker::options::{ByLevel, CompactionStrategy, Compression, TableIo};
 use esker::random::Random;
 use esker::{Builder, Db, KeyspaceOptions, MIN_MEMORY_BUDGET};
@@ -30,6 +31,8 @@ pub(super) struct Shape {
     block_bytes: usize,
     table_io: TableIo,
     memory: usize,
+    /// A cache would hide most damage from a store this small.
+    has_cache: bool,
     is_encrypted: bool,
 }
 
@@ -44,6 +47,7 @@ impl Shape {
             block_bytes: random.pick(&[64, 512, 4096]),
             table_io: if random.one_in(6) { TableIo::Pread } else { TableIo::Mmap },
             memory: random.pick(&[MIN_MEMORY_BUDGET, 2 << 20, 64 << 20]),
+            has_cache: random.one_in(2),
             is_encrypted: random.one_in(8),
         }
     }
@@ -61,6 +65,7 @@ impl Shape {
             .table_io(self.table_io)
             .memory_budget(self.memory)
             .reserve_space(false);
+        let builder = if self.has_cache { builder } else { builder.cache(&Cache::new(0)) };
         if self.is_encrypted { builder.encryption_key([7; 32]) } else { builder }
     }
 
