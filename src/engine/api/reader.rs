@@ -12,7 +12,7 @@ impl Db {
     ///
     /// A reader sees all writes up to one moment: at least those that had returned before this call. It stays
     /// there until it [catches up](Db::catch_up). Writes that are not in the log appear only after their
-    /// flush. Like any `Buffered` write, what a reader has seen may be lost with the power. It judges expiry
+    /// flush. On Linux it syncs what it is about to show, so a power loss undoes none of it. It judges expiry
     /// by the clock, so an entry that the writer has renewed may expire in a reader that is behind.
     ///
     /// A reader needs its own handles: open keyspaces on it, also [typed](Db::typed_keyspace) ones, with no

@@ -93,6 +93,7 @@ impl Image {
                 if last.manifest != self.manifest() {
                     return Ok(None);
                 }
+                self.sync_growth(&before, &last);
                 self.show(last.clone());
                 load().map(Some).inspect_err(|_| self.show(before.clone()))
             });
@@ -112,6 +113,21 @@ impl Image {
             }
         }
         Err(Error::Busy { what: "its writer changes the files faster than they can be listed" })
+    }
+
+    /// Syncs what the log and the MANIFEST have gained since `before`. The writer may be in the middle of
+    /// that sync, and nobody may act on a synced write before it is durable.
+    fn sync_growth(&self, before: &Listing, now: &Listing) {
+        let first = before.log_end.map_or(0, |(segment, _)| segment);
+        let has_grown = |name: &FileName| match *name {
+            FileName::Wal(number) => number >= first && !now.has_log_of(before),
+            FileName::Manifest(_) => !now.has_manifest_of(before),
+            _ => false,
+        };
+        for name in now.files.keys().filter_map(|name| FileName::parse(name)).filter(has_grown) {
+            // The writer may have removed the file. And a store whose device fails must still be readable.
+            let _ = self.env.sync_beside_writer(&name.path(&self.dir));
+        }
     }
 
     fn manifest(&self) -> Option<ManifestEnd> {
