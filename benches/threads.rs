@@ -82,7 +82,7 @@ fn fill(db: &Db, threads: u64, write: Write) -> Result<Duration> {
 
 fn time_writes(threads: u64, write: Write) -> Result<Duration> {
     let dir = tempfile::tempdir()?;
-    let db = Db::builder().memory_budget(BUDGET).open(dir.path())?;
+    let db = Db::builder().memory_budget(BUDGET).durability(esker::Durability::Buffered).open(dir.path())?;
     let took = fill(&db, threads, write)?;
     assert_eq!(db.stats().flushes, 0);
     Ok(took)

@@ -55,7 +55,7 @@ const OPERATIONS: [(&str, Operation); 8] = [
 ];
 
 fn open(dir: &Path) -> Result<Db> {
-    Ok(Db::builder().pause_compaction("default").open(dir)?)
+    Ok(Db::builder().durability(esker::Durability::Buffered).pause_compaction("default").open(dir)?)
 }
 
 /// Prints the name and the count of each operation.

@@ -12,6 +12,13 @@ use std::{fmt, io};
 /// The `action` of an [`Error::Io`] when the error comes from a table format.
 const READ_TABLE: &str = "read or write";
 
+/// The `action` of an [`Error::Io`] whose outcome is unknown.
+const SAVE_CHANGE: &str = "save a change in";
+
+/// What the message of such an error says. Neither `Io` nor `ReadOnly` can get a field for it.
+const OUTCOME_UNKNOWN: &str =
+    "; outcome unknown: the change may or may not exist after the store is opened again";
+
 /// What an open store says first if it lacks space. `ReadOnly` cannot get a field for that, because programs
 /// match on it.
 const DISK_FULL: &str = "the disk is full";
@@ -381,6 +388,31 @@ impl Error {
         }
     }
 
+    /// Whether the change of the failed call may exist after the store is opened again, because a write or a
+    /// sync of it failed halfway. Until then nobody sees it, unless it was [submitted](crate::Db::submit).
+    /// After any other error, the call has had no effect, and can be repeated.
+    pub fn is_outcome_unknown(&self) -> bool {
+        match self {
+            Error::Io { action, .. } => *action == SAVE_CHANGE,
+            Error::ReadOnly { reason } => reason.contains(OUTCOME_UNKNOWN),
+            _ => false,
+        }
+    }
+
+    /// Says that the change which has met this failure may have reached the disk.
+    #[cold]
+    pub(crate) fn with_unknown_outcome(self) -> Error {
+        match self {
+            _ if self.is_outcome_unknown() => self,
+            Error::Io { path, source, .. } => Error::Io { path, action: SAVE_CHANGE, source },
+            Error::ReadOnly { reason } => Error::ReadOnly { reason: reason + OUTCOME_UNKNOWN },
+            Error::Closed => {
+                Error::ReadOnly { reason: format!("it was closed after a failure{OUTCOME_UNKNOWN}") }
+            }
+            other => Error::ReadOnly { reason: format!("{other}{OUTCOME_UNKNOWN}") },
+        }
+    }
+
     /// The words that begin the reason of a store that is read-only for this shortage. They let
     /// [`is_shortage`](Error::is_shortage) know it again.
     pub(crate) fn shortage_prefix(&self) -> &'static str {
@@ -416,9 +448,10 @@ impl fmt::Display for Error {
                 write!(f, "cannot {action} {}: ", path.display())?;
                 let remedy = remedy(action, source);
                 match self.is_out_of_space().then(|| remark_on(source)).flatten() {
-                    Some(remark) => write!(f, "{DISK_FULL}: {source}{remark}{remedy}"),
-                    None => write!(f, "{source}{remedy}"),
+                    Some(remark) => write!(f, "{DISK_FULL}: {source}{remark}{remedy}")?,
+                    None => write!(f, "{source}{remedy}")?,
                 }
+                f.write_str(if self.is_outcome_unknown() { OUTCOME_UNKNOWN } else { "" })
             }
             Error::Corruption { path, offset, what } => {
                 write!(f, "{} is damaged at offset {offset}: {what}", path.display())

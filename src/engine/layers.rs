@@ -4,7 +4,8 @@ use crate::api::{Builder, Db, Keyspace};
 use crate::background;
 use crate::batch::WriteBatch;
 use crate::error::{Error, Result};
-use crate::options::TableIo;
+use crate::options::{Durability, TableIo};
+use crate::read::{Bounds, Reach};
 use crate::sync::std_lock;
 use crate::write::committer::Until;
 use crate::write::{Commit, WriteOptions};
@@ -86,6 +87,22 @@ impl Keyspace {
         Ok(())
     }
 
+    /// Call this after a read of `key`, or of any keys if that is `None`. If the read may have seen a synced
+    /// write that was [submitted](Db::submit) and is not durable yet, this begins its sync. The answer to the
+    /// read should then wait for the handle.
+    pub fn pending_sync(&self, key: Option<&[u8]>) -> Option<Commit> {
+        let committer = &self.core().committer;
+        let seqnos = committer.hidden.submitted();
+        if seqnos.is_empty() || self.core().is_inherited() {
+            return None;
+        }
+        let is_concerned = self.state.with_read_state(|state| match key {
+            Some(key) => state.may_have_written(Reach::Keys(&[key]), &seqnos),
+            None => state.may_have_written(Reach::Within(&Bounds::all()), &seqnos),
+        });
+        is_concerned.then(|| Commit::barrier(committer, Durability::Synced))
+    }
+
     /// Like [`Db::submit`], for a batch that rests on keys of this keyspace which a [size
     /// limit](Builder::in_memory_limited) may take at any time. To write an [owner](Builder::key_owner) of
     /// parts, name the owner if you have read it, and the first new part. In a store without a limit, and for
@@ -147,9 +164,17 @@ impl Builder {
         self
     }
 
-    /// How the log is written, whatever [`table_io`](Builder::table_io) says. RocksDB has one option for each.
+    /// How the log is written, whatever [`table_io`](Builder::table_io) says. RocksDB has one option for
+    /// each.
     pub fn log_io(mut self, log_io: TableIo) -> Self {
         self.settings.log_io = Some(log_io);
+        self
+    }
+
+    /// Leaves it to the operating system when [`Buffered`](Durability::Buffered) writes reach the
+    /// device, as RocksDB does.
+    pub fn without_timed_syncs(mut self) -> Self {
+        self.settings.syncs_on_time = false;
         self
     }
 

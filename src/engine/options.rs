@@ -28,11 +28,12 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 #[non_exhaustive]
 pub enum Durability {
-    /// The data was handed to the operating system. It survives the death of the process. A power loss can
-    /// destroy the latest writes, but none that is in a table or was [synced](crate::Db::sync).
+    /// The data was handed to the operating system. It survives the death of the process. The store syncs it
+    /// within a second. Until then, a power loss can destroy it.
     #[default]
     Buffered,
-    /// The data is on the device. It survives a power loss.
+    /// The data is on the device. It survives a power loss. Nobody sees it before then, unless it was
+    /// [submitted](crate::Db::submit).
     Synced,
 }
 

@@ -50,7 +50,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/api",
-        "handle new_runs stats view < keyspace spilled < fetch ingest large snapshot writes < \
+        "handle new_runs stats view < keyspace spilled < fetch hidden_writes ingest large snapshot writes < \
          conditions db table_files < builder definitions ingest_batch ingest_files < in_memory reader",
     ),
     (
@@ -144,8 +144,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/workers", "awaited fetchers load side_by_side stand_in"),
     (
         "src/engine/write",
-        "limits log options publish_queue schedule < commit_state < backpressure < committer < in_place < failures group_commit \
-         rotation seal submitted sync_thread unbounded_deletes validation watching < awaiting",
+        "hidden limits log options publish_queue schedule < commit_state < backpressure < committer < in_place < failures group_commit \
+         rotation seal submitted sync_thread timed_sync write_through unbounded_deletes validation watching < awaiting",
     ),
     ("src/engine/write/log", "lease log_index open_files packing requests sync_turn < buffer < segments"),
     (

@@ -2,10 +2,10 @@
 //! `docs/testing.md` has its variables. The cases and the model are in `tests/support`, because the fuzz
 //! target `db_operations` runs them too.
 //!
-//! A case has one writer. `threads`, `writers`, `transactions` and `serializable` test what several writers
-//! do to each other. `recovery` tests whether stores get out of a full disk, and what background work costs.
-//! `histories` tests restores after stores were restarted, wiped and restored into one place. `rot`
-//! flips bits.
+//! A case has one writer. `threads`, `writers`, `outcomes`, `transactions` and `serializable` test what
+//! several writers do to each other. `recovery` tests whether stores get out of a full disk, and what
+//! background work costs. `histories` tests restores after stores were restarted, wiped and restored into one
+//! place. `rot` flips bits.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -13,6 +13,7 @@ mod buckets;
 mod campaign;
 mod every_call;
 mod histories;
+mod outcomes;
 mod recovery;
 mod rot;
 mod serializable;

@@ -84,6 +84,10 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("Builder", "log_io"),
     // Several stores: `histories`.
     ("Backups", "check_key histories remove_many restore_history"),
+    // The clients of a server: the tests of `esker-redis`.
+    ("Keyspace", "pending_sync"),
+    // A store that promises less: `faults`.
+    ("Builder", "without_timed_syncs"),
     // A cluster: `cluster`.
     ("Backups", "restore_node"),
     ("BackupSource ClusterBackup", "*"),

@@ -35,7 +35,8 @@ pub(crate) struct Entry {
     pub(crate) path: Path,
     /// A store that has the commit has at least this sequence number.
     pub(crate) seqno: u64,
-    /// Whether the call failed, so that the commit may be missing although later ones are there.
+    /// Whether the call failed with an unknown outcome. Only a store that is opened later may have the
+    /// commit, and may also lack it although later ones are there.
     pub(crate) has_failed: bool,
 }
 
@@ -58,6 +59,8 @@ pub(crate) struct Promise {
     pub(crate) logged: u64,
     /// For each keyspace, the unlogged ones up to this one.
     pub(crate) unlogged: [u64; KEYSPACES],
+    /// Whether the store must lack the commits that have failed.
+    pub(crate) hides_failed: bool,
 }
 
 /// Returns what the entries of a keyspace have become in the store, or why they cannot be its contents. The
@@ -76,6 +79,8 @@ pub(crate) struct History {
     durable: Promise,
     /// The logged commits up to this one survive a kill.
     written: u64,
+    /// The commits up to this one are at least a second old.
+    pub(crate) overdue: u64,
 }
 
 impl History {
@@ -139,12 +144,12 @@ impl History {
 
     /// What the open store must have.
     pub(crate) fn visible(&self) -> Promise {
-        Promise { logged: self.last, unlogged: [self.last; KEYSPACES] }
+        Promise { logged: self.last, unlogged: [self.last; KEYSPACES], hides_failed: true }
     }
 
     /// What another process must find in the files.
     pub(crate) fn in_files(&self) -> Promise {
-        Promise { logged: self.written.max(self.durable.logged), ..self.durable }
+        Promise { logged: self.written.max(self.durable.logged), hides_failed: false, ..self.durable }
     }
 
     /// Whether no crash can undo any commit.
@@ -180,7 +185,7 @@ impl Search<'_> {
         });
         let mut differences = Vec::new();
         for end in later.map(|entry| entry.at.order).chain([self.promise.logged]) {
-            let mut found = self.ending_at(end, true);
+            let mut found = self.ending_at(end, !self.promise.hides_failed);
             if found.is_err() && entries.iter().any(|entry| entry.has_failed) {
                 found = self.ending_at(end, false).or(found);
             }

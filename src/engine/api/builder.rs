@@ -198,10 +198,11 @@ impl Builder {
 ///
 /// Most programs set only [`durability`](Builder::durability).
 impl Builder {
-    /// The durability of [`put`](crate::Keyspace::put) and other writes that do not specify one. Default
-    /// [`Durability::Buffered`], which keyspaces without a log always use.
+    /// The durability of all writes and transactions that do not specify one. By default, transactions are
+    /// [`Synced`](Durability::Synced), and [`put`](crate::Keyspace::put) and other writes are
+    /// [`Buffered`](Durability::Buffered). Keyspaces without a log always use `Buffered`.
     pub fn durability(mut self, durability: Durability) -> Self {
-        self.settings.durability = durability;
+        self.settings.durability = Some(durability);
         self
     }
 

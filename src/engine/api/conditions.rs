@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::write::WriteOptions;
 use crate::write::committer::Until;
 use esker_table::LookupKey;
+use esker_table::key::MAX_SEQNO;
 
 impl Snapshot {
     /// Whether the key was written, deleted or ingested after this snapshot, even with the value that it had.
@@ -20,12 +21,15 @@ impl Snapshot {
         self.check(keyspace)?;
         let newest = keyspace.newest()?.read_state();
         let is_changed = newest.is_changed(key.as_ref(), self.seqno())?;
+        if is_changed {
+            self.sync_changes()?;
+        }
         if is_changed || keyspace.core().reader.is_none() {
             return Ok(is_changed);
         }
         // The writer knows no snapshot of a reader, so it may have dropped a delete together with the value.
         let (options, key) = (self.options(), LookupKey::new(key.as_ref(), self.seqno()));
-        let (then, point) = keyspace.cursor_parts(options)?;
+        let (then, point) = keyspace.published_parts(options)?;
         Ok(then.has(&key, Some(&point), &options.tables)?
             && !newest.has(&key, Some(&point), &options.tables)?)
     }
@@ -49,6 +53,24 @@ impl Snapshot {
     /// `Conflict`, even if the batch is empty: nothing was written. `Invalid` if a keyspace belongs to
     /// another store. Those of [`Db::write_with`](crate::Db::write_with) and [`Keyspace::get`].
     pub fn write_if_unchanged(
+        &self,
+        keys: &[(&Keyspace, &[u8], u64)],
+        batch: &WriteBatch,
+        options: WriteOptions,
+    ) -> Result<()> {
+        let written = self.check_and_write(keys, batch, options);
+        if matches!(written, Err(Error::Conflict { .. })) {
+            self.sync_changes()?;
+        }
+        written
+    }
+
+    /// Follows the finding of a change, which may be a synced write that is not yet durable.
+    fn sync_changes(&self) -> Result<()> {
+        self.default.core().committer.sync_hidden(MAX_SEQNO)
+    }
+
+    fn check_and_write(
         &self,
         keys: &[(&Keyspace, &[u8], u64)],
         batch: &WriteBatch,

@@ -98,7 +98,8 @@ impl Db {
     /// # Errors
     /// `KeyTooLong`, `ValueTooLong`, `BatchTooLarge`, `NoSuchKeyspace`, `Invalid`: nothing was written.
     /// `Corruption`: the write had to wait for a compaction that a damaged table blocks, and nothing was
-    /// written. `Io`, `ReadOnly`: the batch may or may not exist after the store is opened again. `Closed`.
+    /// written. `Io`, `ReadOnly`, `Closed`: nothing was written, unless the [outcome is
+    /// unknown](crate::Error::is_outcome_unknown).
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -3,8 +3,10 @@
 use super::Keyspace;
 use crate::fork::Origin;
 use crate::fs::no_wait;
-use crate::read::{ReadOptions, ReadPoint, ReadState};
+use crate::read::{Reach, ReadOptions, ReadPoint, ReadState};
+use crate::wal::Lsn;
 use crate::workers::{Awaited, Fetchers};
+use crate::write::committer::Committer;
 use crate::{Error, Result, Slice};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -32,6 +34,8 @@ struct Request {
     point: ReadPoint,
     key: Vec<u8>,
     options: ReadOptions,
+    /// Set if the log must first be synced up to this position.
+    awaited: Option<(Arc<Committer>, Lsn)>,
 }
 
 /// # Read in async code
@@ -74,9 +78,12 @@ impl Keyspace {
         if let Some(answer) = no_wait::attempt(|| self.get_with(key, options)) {
             return Fetch(Stage::Ready(answer));
         }
-        Fetch(match self.cursor_parts(options) {
+        Fetch(match self.published_parts(options) {
             Ok((state, point)) => {
-                let request = Request { state, point, key: key.to_vec(), options: options.clone() };
+                let (seqno, lsn) = self.plan_read(&state, Reach::Keys(&[key]), point.seqno, options);
+                let awaited = (lsn > 0).then(|| (self.core().committer.clone(), lsn));
+                let point = ReadPoint { seqno, ..point };
+                let request = Request { state, point, key: key.to_vec(), options: options.clone(), awaited };
                 Stage::WouldWait(Arc::new(request), self.handle.fetchers.clone())
             }
             Err(error) => Stage::Ready(Err(error)),
@@ -108,6 +115,9 @@ impl Request {
 
     /// Consumes the request, so that the task finds its snapshot released.
     fn read(self: Arc<Self>) -> Answer {
+        if let Some((committer, lsn)) = &self.awaited {
+            committer.sync_under_locks(*lsn)?;
+        }
         let read = || self.state.value_at(&self.key, &self.point, &self.options.tables);
         let value =
             catch_unwind(AssertUnwindSafe(read)).map_err(|panic| Error::panicked("a read", &*panic))??;

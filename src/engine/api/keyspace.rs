@@ -7,7 +7,7 @@ use crate::expiry;
 use crate::keyspaces::KeyspaceState;
 use crate::options::{KeyspaceOptions, Lent};
 use crate::read::{
-    Bounds, Cursor, KeyRange, Keys, Range, ReadOptions, ReadPoint, ReadState, SnapshotGuard, Value,
+    Bounds, Cursor, KeyRange, Keys, Range, Reach, ReadOptions, ReadPoint, ReadState, SnapshotGuard, Value,
 };
 use crate::store::Core;
 use crate::{Error, Slice};
@@ -73,7 +73,18 @@ impl Keyspace {
     }
 
     /// Returns the memtables and tables for a read with these options, and the point at which it sees them.
-    pub(crate) fn cursor_parts(&self, options: &ReadOptions) -> Result<(Arc<ReadState>, ReadPoint)> {
+    pub(crate) fn cursor_parts(
+        &self,
+        reach: Reach<'_>,
+        options: &ReadOptions,
+    ) -> Result<(Arc<ReadState>, ReadPoint)> {
+        let (state, point) = self.published_parts(options)?;
+        let seqno = self.seqno_to_read(&state, reach, point.seqno, options)?;
+        Ok((state, ReadPoint { seqno, ..point }))
+    }
+
+    /// Like [`cursor_parts`](Self::cursor_parts), with the writes that are hidden.
+    pub(super) fn published_parts(&self, options: &ReadOptions) -> Result<(Arc<ReadState>, ReadPoint)> {
         let (core, snapshot) = (self.core(), self.snapshot_in(options)?);
         match &core.reader {
             None => Ok(self.state.begin_read(snapshot, || core.committer.visible())),
@@ -81,17 +92,22 @@ impl Keyspace {
         }
     }
 
-    /// Calls `read` with what [`cursor_parts`](Self::cursor_parts) would return.
+    /// Calls `read` with what [`cursor_parts`](Self::cursor_parts) would return for the key.
     #[inline]
     fn look_up<R>(
         &self,
+        key: &[u8],
         options: &ReadOptions,
         read: impl Fn(&ReadState, &ReadPoint) -> Result<R>,
     ) -> Result<R> {
         if self.core().reader.is_some() {
-            let (state, point) = self.cursor_parts(options)?;
+            let (state, point) = self.published_parts(options)?;
             return read(&state, &point);
         }
+        let read = |state: &ReadState, point: &ReadPoint| {
+            let seqno = self.seqno_to_read(state, Reach::Keys(&[key]), point.seqno, options)?;
+            read(state, &ReadPoint { seqno, ..*point })
+        };
         self.state.look_up(self.snapshot_in(options)?, || self.core().committer.visible(), read)
     }
 
@@ -107,7 +123,7 @@ impl Keyspace {
 
     /// The exact number of keys.
     pub(crate) fn count(&self, options: &ReadOptions) -> Result<u64> {
-        let (state, point) = self.cursor_parts(options)?;
+        let (state, point) = self.cursor_parts(Reach::Within(&Bounds::all()), options)?;
         state.count(point, options)
     }
 }
@@ -146,6 +162,7 @@ impl Keyspace {
         // The state comes before the sequence number, as in `begin_read`.
         self.state.with_read_state(|state| {
             let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
+            let seqno = self.seqno_to_read(state, Reach::Keys(&[key]), seqno, options)?;
             state.get(&LookupKey::new(key, seqno), &options.tables)
         })
     }
@@ -188,7 +205,7 @@ impl Keyspace {
     /// Like [`get_with`](Keyspace::get_with), with the expiry.
     #[inline(never)]
     pub(crate) fn get_value(&self, key: &[u8], options: &ReadOptions) -> Result<Option<Value>> {
-        self.look_up(options, |state, point| {
+        self.look_up(key, options, |state, point| {
             self.handle.note_lookup(&self.state, key);
             state.value_at(key, point, &options.tables)
         })
@@ -220,7 +237,7 @@ impl Keyspace {
     ) -> Vec<Result<Option<Slice>>> {
         let keys: Vec<K> = keys.into_iter().collect();
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
-        match self.cursor_parts(options) {
+        match self.cursor_parts(Reach::Keys(&keys), options) {
             Ok((state, point)) => {
                 keys.iter().for_each(|key| self.handle.note_lookup(&self.state, key));
                 state.multi_get(&keys, &point, &options.tables)
@@ -249,7 +266,7 @@ impl Keyspace {
     pub(crate) fn has(&self, key: &[u8], options: &ReadOptions) -> Result<bool> {
         self.handle.note_lookup(&self.state, key);
         if self.state.may_expire() {
-            return self.look_up(options, |state, point| {
+            return self.look_up(key, options, |state, point| {
                 state.has(&LookupKey::new(key, point.seqno), Some(point), &options.tables)
             });
         }
@@ -257,6 +274,7 @@ impl Keyspace {
         // The state comes before the sequence number, as in `begin_read`.
         self.state.with_read_state(|state| {
             let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
+            let seqno = self.seqno_to_read(state, Reach::Keys(&[key]), seqno, options)?;
             state.has(&LookupKey::new(key, seqno), None, &options.tables)
         })
     }
@@ -294,7 +312,7 @@ impl Keyspace {
     }
 
     fn range_within(&self, bounds: Bounds, options: &ReadOptions) -> Range {
-        match self.cursor_parts(options) {
+        match self.cursor_parts(Reach::Within(&bounds), options) {
             Ok((state, point)) => Range::new(state, point, bounds, options),
             Err(error) => {
                 Range::new(self.state.read_state(), ReadPoint::timeless(0), bounds, options).failing(error)
@@ -423,8 +441,9 @@ impl Keyspace {
     /// # Errors
     /// Those of [`get`](Keyspace::get).
     pub fn cursor_within(&self, range: impl KeyRange, options: &ReadOptions) -> Result<Cursor> {
-        let (state, point) = self.cursor_parts(options)?;
-        Ok(Cursor::at(state, point, range.bounds(), options))
+        let bounds = range.bounds();
+        let (state, point) = self.cursor_parts(Reach::Within(&bounds), options)?;
+        Ok(Cursor::at(state, point, bounds, options))
     }
 }
 
@@ -510,6 +529,8 @@ impl Keyspace {
             let seqno = self.core().committer.visible();
             // If the memtable was replaced in between, writes up to `seqno` may be only in the new one.
             if Arc::ptr_eq(&state, &keyspace.read_state()) {
+                let all = Reach::Within(&Bounds::all());
+                let seqno = self.seqno_to_read(&state, all, seqno, &ReadOptions::default())?;
                 return View::new(state, seqno, keyspace.record_and_options().0.collector.as_deref());
             }
         }

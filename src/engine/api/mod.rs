@@ -23,6 +23,7 @@ mod ingest_files;
 // These add no public method to `Db` or `Keyspace`.
 mod conditions;
 mod handle;
+mod hidden_writes;
 pub(crate) mod large;
 mod new_runs;
 mod snapshot;

@@ -20,8 +20,8 @@ impl Keyspace {
     ///
     /// # Errors
     /// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`, `Full`: nothing was written. `Corruption`: the write
-    /// had to wait for a compaction that a damaged table blocks, and nothing was written. `Io`, `ReadOnly`:
-    /// the write may or may not exist after the store is opened again. `Closed`. [With
+    /// had to wait for a compaction that a damaged table blocks, and nothing was written. `Io`, `ReadOnly`,
+    /// `Closed`: nothing was written, unless the [outcome is unknown](Error::is_outcome_unknown). [With
     /// options](Keyspace::with), also `Busy`, and `Invalid` for a `Synced` write without a log.
     ///
     /// ```

@@ -204,6 +204,8 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
     let mut segments = Vec::with_capacity(flushes.len());
     for flush in &*flushes {
         core.committer.wait_visible(flush.seqno());
+        // A read may still need the state before a hidden write, and a table would not keep that.
+        core.note_failure(core.committer.sync_hidden(flush.seqno()))?;
         core.store.events.emit(&Event::FlushBegin { keyspace: flush.keyspace.name().to_owned() });
         segments.push(core.committer.take_value_segments(&flush.sealed)?);
     }

@@ -27,6 +27,7 @@ pub(super) fn advance(core: &Core, durability: Durability, known: LogPlace) -> R
     }
     let committer = &core.committer;
     let (lsn, end, seqno, logged) = committer.log_end_and_seqnos();
+    let durability = committer.needed_to_show(seqno, durability);
     let persisted = match durability {
         Durability::Synced => committer.sync_to_device(lsn),
         Durability::Buffered => committer.write_to_os(lsn),

@@ -54,7 +54,7 @@ impl Keyspace {
             feed
         };
         feed.release_log();
-        wait_for_earlier(core, feed.position);
+        wait_for_earlier(core, feed.position)?;
         // The watch gets a drop only if it began before that.
         self.check_open().map(|()| feed.durability(Durability::Buffered))
     }

@@ -188,9 +188,10 @@ impl Changes {
 
     /// Sets how durable a write must be before the feed returns it. The default is `Synced`.
     ///
-    /// With `Buffered`, the feed never waits for the device. But a crash may undo writes that the reader has
-    /// seen, and the store then uses their sequence numbers again. This is safe only if the crash also undoes
-    /// the reader's state. So keep that state in memory, or in logged keyspaces of the same store.
+    /// With `Buffered`, the feed waits for the device only for synced writes. But a crash may undo writes
+    /// that the reader has seen, and the store then uses their sequence numbers again. This is safe only if
+    /// the crash also undoes the reader's state. So keep that state in memory, or in logged keyspaces of the
+    /// same store.
     #[must_use]
     pub fn durability(mut self, durability: Durability) -> Changes {
         (self.durability, self.frontier) = (durability, Frontier::default());
@@ -266,7 +267,7 @@ impl Changes {
                 continue;
             }
             let (_, end, seqno, logged) = committer.log_end_and_seqnos();
-            if Commit::barrier(committer, self.durability).await.is_err() {
+            if Commit::barrier(committer, committer.needed_to_show(seqno, self.durability)).await.is_err() {
                 // The store has failed, so this does not wait. It returns what has reached the log, and then
                 // the error.
                 return self.try_next();

@@ -71,7 +71,8 @@ impl Db {
             ));
         }
         let core = self.core();
-        find_or_subscribe(core, name).inspect(|&position| wait_for_earlier(core, seqno_at(position)))
+        let position = find_or_subscribe(core, name)?;
+        wait_for_earlier(core, seqno_at(position)).map(|()| position)
     }
 
     /// Moves a subscription forward to `position`, durably. The store may then remove the changes before it.
@@ -215,8 +216,9 @@ pub(super) fn check_own(core: &Core, retention: &Retention, position: u64) -> Re
 /// Without the wait, a write could be missing both from a feed that begins at `position` and from a later
 /// snapshot. The caller must not hold the retention lock, because an ingest needs that lock to become
 /// visible.
-pub(super) fn wait_for_earlier(core: &Core, position: u64) {
+pub(super) fn wait_for_earlier(core: &Core, position: u64) -> Result<()> {
     core.committer.wait_visible(position.saturating_sub(1));
+    core.committer.sync_hidden(position.saturating_sub(1))
 }
 
 fn find_or_subscribe(core: &Core, name: &str) -> Result<u64> {

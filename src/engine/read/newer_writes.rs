@@ -1,5 +1,5 @@
 //! Finds entries that are newer than a sequence number. A transaction uses this to check that what it read is
-//! unchanged.
+//! unchanged, and a read to learn whether a write that is not yet durable concerns it.
 //!
 //! The caller must hold a snapshot at or below that number. A compaction can then drop a newer entry only if
 //! the key has no value with or without that entry.
@@ -9,11 +9,37 @@ use super::get::table_for;
 use super::read_state::ReadState;
 use super::source::Source;
 use crate::error::Result;
+use crate::memtable::Memtable;
 use crate::metrics::step;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{LookupKey, ReadOptions, SeqNo, Trailer};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// A search of the memtables gives up after this many entries and range deletes.
+const MAX_STEPS: usize = 256;
+
+/// The keys that a read can meet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Reach<'a> {
+    Keys(&'a [&'a [u8]]),
+    Within(&'a Bounds),
+}
 
 impl ReadState {
+    /// Whether the memtables may have a write with one of these sequence numbers in reach. The search of a
+    /// range is short, so for a long one the answer is yes.
+    pub(crate) fn may_have_written(&self, reach: Reach<'_>, seqnos: &RangeInclusive<SeqNo>) -> bool {
+        let (first, last) = (*seqnos.start(), *seqnos.end());
+        self.memtables().filter(|memtable| memtable.max_seqno() >= first).any(|memtable| match reach {
+            Reach::Keys(keys) => keys.iter().any(|key| {
+                let newest = memtable.get(&LookupKey::new(key, last)).map(|found| found.trailer.seqno());
+                newest.max(memtable.covering_tombstone(key, last)) >= Some(first)
+            }),
+            Reach::Within(bounds) => may_have_written_within(memtable, bounds, seqnos).unwrap_or(true),
+        })
+    }
+
     /// Whether the key was written, or covered by a range delete, after `since`. Searches only memtables and
     /// tables with such writes.
     ///
@@ -113,4 +139,29 @@ impl ReadState {
         }
         Ok(None)
     }
+}
+
+fn may_have_written_within(
+    memtable: &Arc<Memtable>,
+    bounds: &Bounds,
+    seqnos: &RangeInclusive<SeqNo>,
+) -> Result<bool> {
+    for (steps, (start, end, seqno)) in memtable.range_deletes().enumerate() {
+        let meets = !bounds.is_above(start) && bounds.lower().is_none_or(|lower| lower < end);
+        if steps == MAX_STEPS || meets && seqnos.contains(&seqno) {
+            return Ok(true);
+        }
+    }
+    let mut source = Source::memtable(memtable, None);
+    source.seek(bounds.lower().unwrap_or_default(), Trailer::FIRST)?;
+    for _ in 0..MAX_STEPS {
+        if !source.valid() || bounds.is_above(source.key()) {
+            return Ok(false);
+        }
+        if seqnos.contains(&source.trailer().seqno()) {
+            break;
+        }
+        source.next()?;
+    }
+    Ok(true)
 }

@@ -102,6 +102,7 @@ impl SnapshotList {
             index,
             origin: self.origin,
             gaps: Mutex::default(),
+            read_early: AtomicU64::new(0),
         })
     }
 
@@ -180,6 +181,9 @@ pub(crate) struct SnapshotGuard {
     /// entries. Each pair holds the keyspace's own [`Gaps`], used only to identify the keyspace, and the
     /// snapshot's gaps for that keyspace.
     gaps: Mutex<Vec<(Arc<Gaps>, Arc<Gaps>)>>,
+    /// How far the log must be synced for the synced writes that its transaction has read. 0 if it has read
+    /// none before their sync.
+    pub(crate) read_early: AtomicU64,
 }
 
 impl SnapshotGuard {
@@ -204,6 +208,11 @@ impl SnapshotGuard {
     #[inline]
     pub(crate) fn seqno(&self) -> SeqNo {
         self.held.seqno
+    }
+
+    /// Whether it belongs to a transaction.
+    pub(crate) fn is_of_transaction(&self) -> bool {
+        self.held.holds_later
     }
 
     /// The time by which the snapshot judges all expiry, in milliseconds since 1970.

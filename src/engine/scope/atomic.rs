@@ -16,7 +16,7 @@ type Within<'a> = Scoped<'a, &'a Transaction>;
 
 /// Changes of one key that depend on its value, in a keyspace or a transaction.
 ///
-/// Outside of a transaction, each is one of its own, with the store's default durability or [with
+/// Outside of a transaction, each is one of its own, with the durability of a put or [with
 /// options](Keyspace::with). It runs until it commits, so without `no_stall` it never fails because of other
 /// writers. A change keeps the [expiry](Keyspace::put_expiring) of the value. If the value expires during the
 /// call, the change counts as made just before.
@@ -201,7 +201,8 @@ impl Atomic for Scoped<'_, WriteOptions> {
         &self,
         mut body: impl FnMut(Within<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
-        let patient = TransactionOptions::new().timeout(Duration::MAX);
+        let patient =
+            TransactionOptions { is_single_call: true, ..TransactionOptions::new().timeout(Duration::MAX) };
         retry::run(self.keyspace, patient, self.scope, |tx| body(tx.keyspace(self.keyspace)))
     }
 }

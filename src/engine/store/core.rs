@@ -36,6 +36,7 @@ pub(crate) struct Core {
     /// Identifies this open store among all others in the process.
     pub(crate) id: u64,
     pub(crate) read_only: bool,
+    /// That of writes that choose none.
     pub(crate) durability: Durability,
     pub(crate) recovery: RecoveryReport,
     /// When it was opened, by the environment's monotonic clock, and its last sequence number then.
@@ -128,17 +129,19 @@ impl Core {
         self.keyspaces.read().iter().cloned().collect()
     }
 
-    /// Takes a snapshot of the present. For `latest`, see [`SnapshotList::add`].
+    /// Takes a snapshot of the present. A transaction passes `latest`: see [`SnapshotList::add`]. Its
+    /// snapshot has the hidden writes, so that commits of the same keys can share a sync.
     pub(crate) fn snapshot(&self, latest: Option<u64>) -> Arc<SnapshotGuard> {
         let shown = self.reader.as_ref().map(|reader| reader.shown.load());
         let fixed = shown.as_ref().map(|shown| shown.seqno);
-        self.snapshots.add(&|| fixed.unwrap_or_else(|| self.committer.visible()), latest, shown)
+        let present = || if latest.is_some() { self.committer.visible() } else { self.committer.shown() };
+        self.snapshots.add(&|| fixed.unwrap_or_else(present), latest, shown)
     }
 
     /// The newest sequence number that reads see.
     #[inline]
     pub(crate) fn seqno(&self) -> SeqNo {
-        self.reader.as_ref().map_or_else(|| self.committer.visible(), |reader| reader.shown.load().seqno)
+        self.reader.as_ref().map_or_else(|| self.committer.shown(), |reader| reader.shown.load().seqno)
     }
 
     /// Keeps a reader from catching up until the guard is dropped.
@@ -204,7 +207,13 @@ impl Core {
         install: impl FnOnce(&[(KeyspaceId, Arc<Version>)]),
     ) -> Result<()> {
         let installed = self.store.versions.log_and_apply(edit, install);
-        if self.store.versions.has_failed() { self.note_failure(installed) } else { installed }
+        if !self.store.versions.has_failed() {
+            return installed;
+        }
+        // After an earlier failure, the edit is refused before anything is written.
+        let was_begun = matches!(installed, Err(Error::Io { .. }));
+        self.note_failure(installed)
+            .map_err(|error| if was_begun { error.with_unknown_outcome() } else { error })
     }
 
     /// Must be held by background work while it looks at tables that another thread may replace; see

@@ -214,7 +214,7 @@ fn assemble(
     let core = Core {
         id,
         read_only: settings.read_only,
-        durability: settings.durability,
+        durability: settings.durability.unwrap_or_default(),
         recovery: report,
         opened: (settings.env.monotonic(), committer.visible()),
         scrubber: Arc::new(Scrubber::new(committer.store.env.clone())),

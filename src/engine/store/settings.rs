@@ -57,7 +57,10 @@ pub(crate) struct Settings {
     pub(crate) memory_budget: usize,
     pub(crate) max_memtable_bytes: usize,
     pub(crate) max_log_bytes: u64,
-    pub(crate) durability: Durability,
+    /// `None` if the program has chosen none.
+    pub(crate) durability: Option<Durability>,
+    /// Whether each write is synced within a second.
+    pub(crate) syncs_on_time: bool,
     pub(crate) table_io: TableIo,
     /// How the log is written, unless it follows `table_io`.
     pub(crate) log_io: Option<TableIo>,
@@ -115,7 +118,8 @@ impl Default for Settings {
             memory_budget: 256 << 20,
             max_memtable_bytes: usize::MAX,
             max_log_bytes: u64::MAX,
-            durability: Durability::Buffered,
+            durability: None,
+            syncs_on_time: true,
             table_io: TableIo::Mmap,
             log_io: None,
             poll_reads: false,
@@ -203,7 +207,13 @@ impl Settings {
             batch_bytes: (budget / 2).min(MAX_PAYLOAD_LEN - MAX_TIME_HEADER_LEN),
             segment_bytes: self.segment_bytes.unwrap_or(segment),
             log_bytes,
+            syncs_on_time: self.syncs_on_time && !self.is_in_memory,
         }
+    }
+
+    /// The durability of a transaction that chooses none.
+    pub(crate) fn transaction_durability(&self) -> Durability {
+        self.durability.unwrap_or(if self.is_in_memory { Durability::Buffered } else { Durability::Synced })
     }
 }
 

@@ -30,10 +30,13 @@ use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::read::ReadOptions;
 use crate::sync::std_lock;
+use crate::wal::Lsn;
 use crate::write::committer::{Committed, Committer, Until};
+use crate::write::log::Awaited;
 use crate::write::{Commit, WriteOptions};
 use own_writes::OwnWrites;
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -45,6 +48,9 @@ use std::time::Duration;
 /// - The commit makes all writes at once. Dropping the transaction discards them. Beyond
 ///   [`Db::max_batch_bytes`], they move from memory to temporary files, so they may be [larger than
 ///   memory](crate#large-commits).
+/// - By default the commit waits for the device. Reads may see a synced write of another thread before its
+///   sync. The commit, or the drop, then waits for that sync, also if the transaction writes nothing. So act
+///   on what a transaction has read once it has ended.
 /// - The commit fails with [`Error::Conflict`] if anybody has written a key that the transaction read, or a
 ///   key in a range that it read. Writes outside of transactions count too. [`Isolation::Snapshot`] checks
 ///   its writes instead.
@@ -98,6 +104,13 @@ struct TransactionState {
     is_held_back: bool,
     /// Whether a call failed with a conflict or a deadlock.
     has_collided: bool,
+}
+
+impl TransactionState {
+    /// How far the log must be synced for the writes that the transaction has read. 0 if it need not wait.
+    fn read_early(&self) -> Lsn {
+        self.view.snapshot.as_ref().map_or(0, |snapshot| snapshot.read_early.load(Ordering::Relaxed))
+    }
 }
 
 /// # Begin a transaction that you commit yourself
@@ -235,6 +248,7 @@ impl Transaction {
         reads.since = renewed.as_ref().map_or(since, |snapshot| snapshot.seqno());
         let snapshot = renewed?;
         (reads.instant, state.is_held_back) = (snapshot.millis(), snapshot.millis() == latest);
+        snapshot.read_early.store(state.read_early(), Ordering::Relaxed);
         state.view.snapshot = Some(snapshot);
         Ok(())
     }
@@ -308,16 +322,34 @@ impl Transaction {
 
     /// Gives options without a durability that of the transaction, or else that of the store.
     fn with_durability(&mut self, options: WriteOptions) -> WriteOptions {
-        let is_logged = exclusive(&mut self.state).first_logged.is_some();
-        let of_store = if is_logged { self.default.core().durability } else { Durability::Buffered };
+        let core = self.default.core();
+        let of_store = if exclusive(&mut self.state).first_logged.is_none() {
+            Durability::Buffered
+        } else if self.options.is_single_call {
+            core.durability
+        } else {
+            core.settings.transaction_durability()
+        };
         options.or_durability(|| self.options.durability.unwrap_or(of_store))
     }
 
     /// Commits, and waits for the durability.
     fn finish(&mut self, options: WriteOptions) -> Result<()> {
         let options = self.with_durability(options);
-        let Some(committed) = self.make_visible(options)? else { return Ok(()) };
-        self.default.core().committer.persist(committed.lsn, options.durability)
+        match self.publish(options, Until::Logged)? {
+            Some(committed) => self.default.core().committer.persist(committed.lsn, options.durability),
+            None => self.settle(),
+        }
+    }
+
+    /// Releases the locks, and waits until the synced writes that the transaction has read are durable.
+    fn settle(&mut self) -> Result<()> {
+        let (core, state) = (self.default.core(), exclusive(&mut self.state));
+        core.store.health.origin.check()?;
+        core.committer.locks.release(&mut state.locks);
+        let awaited = state.read_early();
+        state.view.snapshot = None;
+        if awaited > 0 { core.committer.sync_under_locks(awaited) } else { Ok(()) }
     }
 
     /// Like [`commit`](Transaction::commit), with these options.
@@ -358,19 +390,36 @@ impl Transaction {
     /// ```
     pub fn submit(mut self, options: WriteOptions) -> Result<Commit> {
         let options = self.with_durability(options);
-        let committed = self.make_visible(options)?;
-        Ok(Commit::submitted(&self.default.core().committer, committed, options))
+        let committed = self.publish(options, Until::Visible)?;
+        let (committer, state) = (&self.default.core().committer, exclusive(&mut self.state));
+        let read_early = state.read_early();
+        // The handle waits in place of the drop.
+        state.view.snapshot = None;
+        Ok(match committed {
+            Some(_) => Commit::submitted(committer, committed, options),
+            None => Commit::of_sync(committer, read_early),
+        })
     }
 
     /// Writes the batch if there is one, and releases the locks. The locks can be released before the sync,
     /// because the next holder's writes come later in the log.
-    fn make_visible(&mut self, options: WriteOptions) -> Result<Option<Committed>> {
+    fn publish(&mut self, options: WriteOptions, until: Until) -> Result<Option<Committed>> {
         let (core, state) = (self.default.core(), exclusive(&mut self.state));
         core.store.health.origin.check()?;
         if state.writes.batch.is_empty() {
             // A write that it has seen may follow from the expiry of a value that it has seen too.
             return if state.is_held_back { core.committer.check_expiries(&mut state.reads) } else { Ok(()) }
                 .map(|()| None);
+        }
+        // A write that is not hidden itself would give away what it rests on.
+        let is_hidden = options.durability == Durability::Synced && until != Until::Visible;
+        let sync = Awaited { lsn: state.read_early(), durability: Durability::Synced };
+        if !is_hidden && sync.lsn > 0 && !core.committer.has_reached(sync) {
+            if options.no_stall {
+                state.view.snapshot = None;
+                return Err(Error::Busy { what: "the transaction has read a write that waits for its sync" });
+            }
+            core.committer.sync_under_locks(sync.lsn)?;
         }
         let TransactionState { reads, writes, .. } = state;
         let checks_writes = self.options.isolation == Isolation::Snapshot;
@@ -385,7 +434,7 @@ impl Transaction {
             };
             let (ops, reads) =
                 (writes.batch.checked(core.id)?, Some(reads).filter(|reads| !reads.is_empty()));
-            self.default.handle.write(None, &ops, reads, options, Until::Visible)
+            self.default.handle.write(None, &ops, reads, options, until)
         } else if options.no_stall {
             let max = core.committer.limits.batch_bytes;
             Err(Error::BatchTooLarge {
@@ -413,10 +462,8 @@ fn exclusive(state: &mut Mutex<TransactionState>) -> &mut TransactionState {
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        let core = self.default.core();
-        if !core.is_inherited() {
-            core.committer.locks.release(&mut exclusive(&mut self.state).locks);
-        }
+        // An error cannot be returned here. A commit returns it.
+        let _ = self.settle();
     }
 }
 

@@ -35,7 +35,8 @@ pub enum Isolation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransactionOptions {
-    /// The durability of the commit. `None`, the default, means that of the store.
+    /// The durability of the commit. `None`, the default, means that of the
+    /// [store](crate::Builder::durability), which is `Synced` unless the program has chosen one.
     pub durability: Option<Durability>,
     /// How long the transaction waits for one lock, and how long [`Db::transaction`](crate::Db::transaction)
     /// keeps retrying its closure after the first conflict. Default 10 seconds. Unless it is zero, a slow
@@ -43,6 +44,8 @@ pub struct TransactionOptions {
     pub timeout: Duration,
     /// What makes it conflict. Default [`Isolation::Serializable`].
     pub isolation: Isolation,
+    /// Whether it is one call of [`Atomic`](crate::Atomic), whose default durability is that of a put.
+    pub(crate) is_single_call: bool,
 }
 
 impl Default for TransactionOptions {
@@ -51,6 +54,7 @@ impl Default for TransactionOptions {
             durability: None,
             timeout: Duration::from_secs(10),
             isolation: Isolation::default(),
+            is_single_call: false,
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{Transaction, TransactionState};
 use crate::api::Keyspace;
 use crate::conflicts::ReadRange;
 use crate::error::Result;
-use crate::read::{Bounds, Cursor, Value};
+use crate::read::{Bounds, Cursor, Reach, Value};
 use esker_table::{SeqNo, Slice};
 use std::iter::FusedIterator;
 use std::ops::Bound::{Excluded, Included};
@@ -112,8 +112,9 @@ impl<'a> TransactionRange<'a> {
         let cursor = match &mut end.stored {
             Some((_, cursor)) => cursor,
             none => {
-                let (layers, point) = self.keyspace.cursor_parts(&state.view)?;
-                let cursor = Cursor::at(layers, point, self.rest.bounds(), &state.view);
+                let bounds = self.rest.bounds();
+                let (layers, point) = self.keyspace.cursor_parts(Reach::Within(&bounds), &state.view)?;
+                let cursor = Cursor::at(layers, point, bounds, &state.view);
                 &mut none.insert((moment, Box::new(cursor))).1
             }
         };

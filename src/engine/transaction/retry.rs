@@ -139,14 +139,16 @@ pub(crate) fn run<T, E: From<Error>>(
                 Err(error) => return Err(error.into()),
             },
             Err(error) if exclusive(&mut transaction.state).has_collided => error,
-            Err(error) => return Err(error),
+            // The error may be an answer to what the closure has read.
+            Err(error) => return Err(transaction.settle().map_or_else(E::from, |()| error)),
         };
         let (took, state) = (began.elapsed(), exclusive(&mut transaction.state));
         if let Some(snapshot) = &state.view.snapshot {
             outside.blame(&mut state.reads, snapshot.seqno())?;
         }
         let (reads, locked) = (std::mem::take(&mut state.reads), state.locks.held().to_vec());
-        // Release the locks before the wait.
+        // Release the locks before the wait. Nobody acts on what this attempt has read.
+        state.view.snapshot = None;
         drop(transaction);
         let losses = losses.get_or_insert_with(|| Losses::new(options.timeout, took));
         if losses.deadline.is_some_and(|deadline| Instant::now() >= deadline) {

@@ -12,6 +12,7 @@ use crate::{Error, Result};
 use esker_table::footer::Features;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 /// How many bytes of zeros to preallocate after the records. The zeros are topped up when fewer than
@@ -41,6 +42,9 @@ pub(crate) struct Segment {
     /// The offset at which the preallocated zeros end, or `u64::MAX` if preallocation has stopped. Only the
     /// thread that has the right to append changes this.
     room_end: AtomicU64,
+    /// Whether bytes of a failed append may follow the records. Only the thread that has the right to append
+    /// uses this.
+    has_rest: AtomicBool,
     /// Whether records may be written through a memory map. A mapped file preallocates zeros by itself.
     is_mapped: bool,
     /// Held during a sync. True after a sync has failed.
@@ -115,6 +119,7 @@ impl Segment {
             len,
             synced,
             room_end,
+            has_rest: AtomicBool::new(false),
             is_mapped,
             sync_failed,
             has_index: Mutex::new(false),
@@ -156,7 +161,10 @@ impl Segment {
             Some(key) => append_encrypted(&*self.file, key, self.len(), records),
             None => self.file.append(records),
         };
-        appended.map_err(|e| Error::io(&self.path, "write", e))?;
+        if let Err(error) = appended {
+            self.has_rest.store(true, Ordering::Relaxed);
+            return Err(Error::io(&self.path, "write", error));
+        }
         self.len.fetch_add(records.len() as u64, Ordering::AcqRel);
         Ok(())
     }
@@ -188,6 +196,20 @@ impl Segment {
     /// Whether an append that failed for lack of space may be repeated.
     pub(crate) fn appends_again(&self) -> bool {
         self.file.appends_again()
+    }
+
+    /// Durably removes what a failed append has left after the records. Nobody may append during the call.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub(crate) fn cut_off_rest(&self) -> Result<()> {
+        if self.has_rest.load(Ordering::Relaxed) {
+            self.room_end.store(u64::MAX, Ordering::Relaxed);
+            self.file.take_back(self.len()).map_err(|e| Error::io(&self.path, "shorten", e))?;
+            self.sync()?;
+            self.has_rest.store(false, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Preallocates more zeros if few remain and the next sync covers few bytes. Nobody may append during the

@@ -1,9 +1,11 @@
 //! [`CommitState`]: what the commit lock protects, and how a write reserves its room in the memtables.
 
+use super::hidden::KeyspaceBits;
 use super::log::LogBuffer;
 use super::options::WriteOptions;
+use super::publish_queue::Ticket;
 use crate::batch::{Op, Ops};
-use crate::conflicts::{ExpiryConflicts, RecentWrites, Searches};
+use crate::conflicts::{ExpiryConflicts, ReadSet, RecentWrites, Searches};
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
@@ -142,6 +144,17 @@ impl Demand {
         }
     }
 
+    /// The keyspaces of the write.
+    pub(super) fn keyspaces(&mut self) -> KeyspaceBits {
+        self.parts().iter().fold(KeyspaceBits::default(), |bits, part| bits.with(part.keyspace))
+    }
+
+    /// Ends the reservations.
+    #[inline]
+    pub(super) fn release(&mut self) {
+        self.parts().iter_mut().for_each(Part::release);
+    }
+
     /// Inserts the operations into the [reserved](CommitState::reserve) room, and ends the reservations.
     #[inline]
     pub(super) fn insert(mut self, ops: &Ops<'_>, first_seqno: SeqNo) {
@@ -154,7 +167,7 @@ impl Demand {
                 part.mem.as_ref().expect("the room is reserved").insert(op.key, op.trailer(seqno), op.value);
             }
         }
-        parts.iter_mut().for_each(Part::release);
+        self.release();
     }
 }
 
@@ -220,19 +233,44 @@ impl CommitState {
         if demand.needs_checks {
             self.check(ops)?;
         }
-        let parts = demand.parts();
-        let needs =
-            self.reserve_parts(parts, options).inspect_err(|_| parts.iter_mut().for_each(Part::release))?;
-        // The write can no longer fail, so add it to the memtable sizes. If any keyspace of a batch is
-        // logged, the whole batch is logged, which keeps it atomic after a crash. The memtables of its
-        // unlogged keyspaces then depend on the log segment too.
-        for part in parts {
+        self.reserve_parts(demand.parts(), options).inspect_err(|_| demand.release())
+    }
+
+    /// Assigns the sequence numbers of a write that can no longer fail, and counts it. `reads` are those of
+    /// its transaction.
+    #[inline(always)]
+    pub(super) fn take_in(
+        &mut self,
+        ops: &Ops<'_>,
+        demand: &mut Demand,
+        needs: &Needs,
+        reads: Option<&ReadSet>,
+    ) -> Ticket {
+        let after = self.next_seqno - 1;
+        let last_seqno = after + u64::from(ops.count()).max(1);
+        self.next_seqno = last_seqno + 1;
+        // If any keyspace of a batch is logged, the whole batch is logged, which keeps it atomic after a
+        // crash. The memtables of its unlogged keyspaces then depend on the log segment too.
+        for part in demand.parts() {
             if let Some(active) = self.active.get_mut(&part.keyspace) {
                 active.count(part.bytes, needs.logged.then_some(self.log.segment));
             }
         }
         self.active_bytes += needs.bytes;
-        Ok(needs)
+        if let Some(reads) = reads {
+            self.expiry_conflicts.add(reads, self.log.is_marked);
+        }
+        // Transactions check their reads against the recent writes. The list is dropped when none uses it.
+        if let Some(recent) = &mut self.recent {
+            let is_in_use = recent.add(ops);
+            if !is_in_use {
+                self.recent = None;
+            }
+        }
+        if !self.searches.is_empty() {
+            self.searches.note_write(ops, last_seqno);
+        }
+        Ticket { after, last_seqno }
     }
 
     #[inline]

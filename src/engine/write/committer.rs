@@ -2,20 +2,22 @@
 //!
 //! 1. *Wait* while flushes or compactions are behind: see [`Backpressure`]. Then [pack](super::log::packing)
 //!    long values.
-//! 2. *Append* under the commit lock, which is held only briefly: check the reads of a
-//!    [transaction](super::validation), reserve memory in the memtables, assign sequence numbers, give the
-//!    record its place in the log, and tell the [watches](crate::watches).
+//! 2. *Append* under the commit lock: check the reads of a [transaction](super::validation), reserve memory
+//!    in the memtables, and [enter the log](super::write_through). Up to here, the write can fail without a
+//!    trace. Then assign sequence numbers, and tell the [watches](crate::watches).
 //! 3. *Insert* into the memtables, and write the record [in place](super::in_place), in parallel with other
 //!    writers and without a lock.
 //! 4. *Publish*: readers see the write once it and all earlier writes are inserted. So nobody sees half of a
 //!    batch, or a write without the writes before it.
-//! 5. *Persist* the record with the durability that the write requested: see [`super::group_commit`].
+//! 5. *Sync* the record, if the write asks for that: see [`super::group_commit`]. Until then, it is
+//!    [hidden](super::hidden).
 //!
 //! Memtables are also replaced under the commit lock ([`super::seal`]). So all entries up to the last
 //! assigned sequence number go to the old memtable, and all later entries go to the new one.
 
 use super::backpressure::{Backpressure, Step};
 use super::commit_state::{ActiveMemtable, CommitState, Demand, Needs, NotReady};
+use super::hidden::HiddenWrites;
 use super::limits::WriteLimits;
 use super::log::{Log, PackedOps, Place, SyncRequests};
 use super::options::WriteOptions;
@@ -29,7 +31,7 @@ use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::record::MAX_PAYLOAD_LEN;
 use crate::sync::{Condvar, Mutex, MutexGuard, Ordering, lock, wait, yield_now};
-use crate::wal::Lsn;
+use crate::wal::{Lsn, Segment};
 use crate::watches::Watch;
 use crate::workers::Workers;
 use esker_table::SeqNo;
@@ -48,6 +50,7 @@ pub(crate) struct Committer {
     /// Signalled when [paused](Committer::pause) writers may continue.
     resumed: Condvar,
     pub(crate) publish: PublishQueue,
+    pub(crate) hidden: HiddenWrites,
     pub(crate) log: Log,
     pub(crate) requests: SyncRequests,
     /// The key locks that transactions take.
@@ -55,14 +58,18 @@ pub(crate) struct Committer {
     pub(crate) reservations: Reservations,
 }
 
-/// Whether [`Committer::write`] returns when a write is visible or when it is as durable as requested.
+/// When [`Committer::write`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Until {
+    /// The write is submitted: all see it, although its record may still be in the log's buffer.
     Visible,
+    /// The operating system has the record. The caller must [persist](Committer::persist) it.
+    Logged,
+    /// The write is as durable as requested.
     Durable,
 }
 
-/// A write that is visible.
+/// A write that is published.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Committed {
     /// The log position after the write's record. 0 if the write is not logged, or is as durable as requested
@@ -71,12 +78,33 @@ pub(crate) struct Committed {
     pub(crate) last_seqno: SeqNo,
 }
 
+/// What a write asks for, besides its operations.
+pub(super) struct Request<'a> {
+    reads: Option<&'a mut ReadSet>,
+    options: WriteOptions,
+    pub(super) until: Until,
+    /// It stands for the operations in the log.
+    pub(super) packed: Option<&'a PackedOps>,
+    /// Whether an attempt has closed a segment that was too full for the record.
+    pub(super) has_rotated: bool,
+}
+
+/// What the writer of a logged commit still has to do, once it has released the commit lock.
+#[derive(Default)]
+pub(super) struct Logged {
+    /// The offset at which the record begins.
+    pub(super) start: u64,
+    /// It must be filled before the commit is published.
+    pub(super) place: Option<Place>,
+    /// The segment, if its next pages should be prepared.
+    pub(super) to_prepare: Option<Arc<Segment>>,
+}
+
 /// A write whose sequence numbers are assigned and whose entries are not in the memtables yet.
 struct Appended {
-    first_seqno: SeqNo,
     ticket: Ticket,
     lsn: Lsn,
-    place: Option<Place>,
+    logged: Logged,
     /// The sleeping watches that the write concerns.
     watches: Vec<Arc<Watch>>,
 }
@@ -92,7 +120,8 @@ impl Committer {
         last_seqno: SeqNo,
     ) -> Committer {
         let segment = log.current.load(Ordering::Relaxed);
-        let state = CommitState::new(last_seqno + 1, segment, store.keys().is_encrypted());
+        let mut state = CommitState::new(last_seqno + 1, segment, store.keys().is_encrypted());
+        state.log.plans_sync = limits.syncs_on_time;
         Committer {
             backpressure: Backpressure::new(store.clone(), keyspaces, workers.clone(), limits),
             store,
@@ -101,6 +130,7 @@ impl Committer {
             state: Mutex::new(state),
             resumed: Condvar::new(),
             publish: PublishQueue::new(last_seqno),
+            hidden: HiddenWrites::new(last_seqno),
             log,
             requests: SyncRequests::default(),
             locks: KeyLocks::default(),
@@ -126,8 +156,23 @@ impl Committer {
         // A range delete with an open end gets its end under the commit lock, so its bytes are not known yet.
         let may_pack = !options.unlogged && !matches!(ops, Ops::Encoded { has_open_end: true, .. });
         let packed = if may_pack { self.log.packing.pack(ops) } else { None };
+        let mut request = Request { reads, options, until, packed: packed.as_deref(), has_rotated: false };
+        let committed = loop {
+            if let Some(committed) = self.try_commit(ops, &mut request)? {
+                break committed;
+            }
+        };
+        if until == Until::Durable && committed.lsn > 0 {
+            self.persist(committed.lsn, options.durability)?;
+        }
+        Ok(committed)
+    }
+
+    /// Appends, inserts and publishes a write. Returns `None` if it must begin again.
+    #[inline(always)]
+    fn try_commit(&self, ops: &Ops<'_>, request: &mut Request<'_>) -> Result<Option<Committed>> {
         let mut demand = Demand::of(ops);
-        let state = self.lock_for(reads, options.no_stall)?;
+        let state = self.lock_for(request.reads.as_deref_mut(), request.options.no_stall)?;
         let (closed, closed_ops);
         let ops = if let Ops::Encoded { has_open_end: true, .. } = ops {
             closed = self.close_ends(&state, ops);
@@ -142,27 +187,31 @@ impl Committer {
         } else {
             ops
         };
-        let Appended { first_seqno, ticket, mut lsn, mut place, watches } =
-            self.append(state, ops, &mut demand, packed.as_deref(), options)?;
+        let Some(Appended { ticket, mut lsn, logged: Logged { mut place, to_prepare, .. }, watches }) =
+            self.append(state, ops, &mut demand, request)?
+        else {
+            return Ok(None);
+        };
         if let Some(place) = &mut place {
             place.fill(ops);
         }
-        demand.insert(ops, first_seqno);
+        demand.insert(ops, ticket.after + 1);
         self.publish.publish(ticket);
         watches.iter().for_each(|watch| watch.wake());
         self.store.metrics.write.writes.add(u64::from(ops.count()));
         self.store.metrics.write.user_bytes.add(ops.byte_len() as u64);
-        // The place holds its segment, so it must not last through a sync and the callbacks of others.
+        let is_written = place.is_some() || request.until != Until::Visible;
+        if is_written && request.options.durability == Durability::Buffered {
+            lsn = 0;
+        }
+        // Both hold their segment, so they must not last through a sync and the callbacks of others.
         if let Some(place) = place {
             self.note_filled(&place);
-            if options.durability == Durability::Buffered {
-                lsn = 0;
-            }
         }
-        if until == Until::Durable {
-            self.persist(lsn, options.durability)?;
+        if let Some(segment) = to_prepare {
+            segment.prepare();
         }
-        Ok(Committed { lsn, last_seqno: ticket.last_seqno })
+        Ok(Some(Committed { lsn, last_seqno: ticket.last_seqno }))
     }
 
     #[inline]
@@ -177,8 +226,6 @@ impl Committer {
         let mut state;
         if let Some(reads) = reads {
             state = self.lock_checked(reads, Some(no_stall))?;
-            let has_expiries = state.log.is_marked;
-            state.expiry_conflicts.add(reads, has_expiries);
         } else {
             state = lock(&self.state);
             if state.pauses > 0 {
@@ -189,74 +236,89 @@ impl Committer {
         Ok(state)
     }
 
-    /// Reserves memory in the memtables, assigns sequence numbers, and appends the record to the log.
-    #[inline]
+    /// Reserves memory in the memtables, appends the record to the log, and assigns sequence numbers. Returns
+    /// `None` if the write must begin again.
+    #[inline(always)]
     fn append(
         &self,
         mut state: MutexGuard<'_, CommitState>,
         ops: &Ops<'_>,
         demand: &mut Demand,
-        packed: Option<&PackedOps>,
-        options: WriteOptions,
-    ) -> Result<Appended> {
-        let Needs { logged, dated, bytes } = loop {
-            match state.reserve(ops, demand, options) {
-                Ok(ready) => break ready,
-                Err(NotReady::Refused(error)) => return Err(error),
-                Err(NotReady::Undated) => {
-                    state.log.mark(|| self.store.versions.new_file_number());
-                    state.log.has_times = true;
-                }
-                Err(NotReady::Full(id, bound)) => self.seal_locked(&mut state, id, bound),
-                Err(NotReady::Unmarked) => state.log.mark(|| self.store.versions.new_file_number()),
-            }
-        };
+        request: &mut Request<'_>,
+    ) -> Result<Option<Appended>> {
+        let needs = self.reserve(&mut state, ops, demand, request.options)?;
         let first_seqno = state.next_seqno;
-        let last_seqno = first_seqno + u64::from(ops.count()).saturating_sub(1);
-        state.next_seqno = last_seqno + 1;
-        // Transactions check their reads against the recent writes. The list is dropped when none uses it.
-        if let Some(recent) = &mut state.recent {
-            let is_in_use = recent.add(ops);
-            if !is_in_use {
-                state.recent = None;
+        let millis = if needs.dated { Some(self.date(&state, ops, first_seqno)) } else { None };
+        let mut logged = Logged::default();
+        if needs.logged {
+            logged = match self.log_commit(&mut state.log, ops, (first_seqno, millis), request) {
+                Ok(logged) => logged,
+                Err(why) => {
+                    demand.release();
+                    drop(state);
+                    return self.handle_not_logged(why).map(|()| None);
+                }
+            };
+        }
+        // The write can no longer be refused.
+        let ticket = state.take_in(ops, demand, &needs, request.reads.as_deref());
+        let lsn = if needs.logged { state.log.appended } else { 0 };
+        match (request.options.durability, request.until) {
+            (Durability::Buffered, _) => self.hidden.note_shown(ticket.last_seqno),
+            (Durability::Synced, Until::Visible) => self.hidden.note_submitted(ticket.last_seqno),
+            (Durability::Synced, _) => {
+                self.hidden.hide(first_seqno..=ticket.last_seqno, lsn, demand.keyspaces())
             }
         }
-        if !state.searches.is_empty() {
-            state.searches.note_write(ops, last_seqno);
-        }
-        let mut watches = Vec::new();
-        let mut place = None;
-        let millis = if dated { Some(self.date(&state, ops, first_seqno)) } else { None };
-        let (lsn, is_nearly_full) = if logged {
-            let len =
-                packed.map_or(ops.byte_len(), PackedOps::len) + usize::from(dated) * MAX_TIME_HEADER_LEN;
-            if state.log.is_full(len, self.limits.segment_bytes) {
-                state.log.rotate(|| self.store.versions.new_file_number());
-            }
-            let was_nearly_full = state.log.is_nearly_full(self.limits.segment_bytes);
-            let start = state.log.end();
-            place = state.log.append(millis, first_seqno, ops, packed);
+        let (mut watches, mut is_nearly_full, mut plans_sync) = (Vec::new(), false, false);
+        if needs.logged {
             if !state.watches.is_empty() {
-                let record = start..state.log.end();
+                let record = (state.log.segment, logged.start)..state.log.end();
                 watches = state.watches.tell(ops, first_seqno, record);
             }
-            (state.log.appended, !was_nearly_full && state.log.is_nearly_full(self.limits.segment_bytes))
+            is_nearly_full = state.log.has_become_nearly_full(logged.start, self.limits.segment_bytes);
+            plans_sync = std::mem::take(&mut state.log.plans_sync);
         } else {
             watches = self.note_unlogged(&mut state, ops, first_seqno);
-            (0, false)
-        };
-        let ticket = Ticket { after: first_seqno - 1, last_seqno };
+        }
         if state.active_bytes >= self.limits.memtable_bytes {
             self.seal_largest(&mut state);
         }
         self.backpressure.set_active_bytes(state.active_bytes);
-        self.backpressure.add_taken_bytes(bytes);
+        self.backpressure.add_taken_bytes(needs.bytes);
         drop(state);
         if is_nearly_full {
             self.log.wants_rotation.store(true, Ordering::Relaxed);
             self.workers.wake();
         }
-        Ok(Appended { first_seqno, ticket, lsn, place, watches })
+        if plans_sync {
+            self.plan_sync();
+        }
+        Ok(Some(Appended { ticket, lsn, logged, watches }))
+    }
+
+    /// Reserves memory in the memtables. First replaces the memtables and the segment that cannot take the
+    /// write.
+    #[inline(always)]
+    fn reserve(
+        &self,
+        state: &mut CommitState,
+        ops: &Ops<'_>,
+        demand: &mut Demand,
+        options: WriteOptions,
+    ) -> Result<Needs> {
+        loop {
+            match state.reserve(ops, demand, options) {
+                Ok(needs) => return Ok(needs),
+                Err(NotReady::Refused(error)) => return Err(error),
+                Err(NotReady::Undated) => {
+                    state.log.mark(|| self.store.versions.new_file_number());
+                    state.log.has_times = true;
+                }
+                Err(NotReady::Full(id, bound)) => self.seal_locked(state, id, bound),
+                Err(NotReady::Unmarked) => state.log.mark(|| self.store.versions.new_file_number()),
+            }
+        }
     }
 
     /// Tells the keyspaces and the watches of a write that is not in the log. Returns the watches to wake.
@@ -321,10 +383,33 @@ impl Committer {
         Ok(state)
     }
 
-    /// The newest sequence number that readers may see.
+    /// The newest sequence number that is published. Writes up to it may be [hidden](super::hidden).
     #[inline]
     pub(crate) fn visible(&self) -> SeqNo {
         self.publish.visible()
+    }
+
+    /// Like [`visible`](Committer::visible), without the hidden writes that nothing has overtaken.
+    #[inline]
+    pub(crate) fn shown(&self) -> SeqNo {
+        self.hidden.shown(self.visible())
+    }
+
+    /// The durability that the log needs before the writes up to `seqno` are shown: at least `wanted`.
+    pub(crate) fn needed_to_show(&self, seqno: SeqNo, wanted: Durability) -> Durability {
+        if self.hidden.has_any_up_to(seqno) { Durability::Synced } else { wanted }
+    }
+
+    /// Waits until no write up to `seqno` is hidden, of those that have their numbers now.
+    ///
+    /// # Errors
+    /// Those of the sync.
+    pub(crate) fn sync_hidden(&self, seqno: SeqNo) -> Result<()> {
+        if self.hidden.has_any_up_to(seqno) {
+            self.sync_under_locks(self.hidden.end_up_to(seqno))
+        } else {
+            Ok(())
+        }
     }
 
     /// Waits until all writes up to `seqno` are visible. `seqno` must already be assigned.

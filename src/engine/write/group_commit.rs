@@ -3,9 +3,9 @@
 //! A record takes three steps. Each step has a lock of its own, so a slow step does not block a faster one:
 //!
 //! 1. *Append*, under the commit lock: the record is encoded into a buffer in memory (`LogBuffer`).
-//! 2. *Write*, under the writer's lock ([`LogWriter`]): a thread that needs its record handed to the
-//!    operating system writes the whole buffer with one call, including the records of other threads. Threads
-//!    that were waiting for the lock then find that their records are already written.
+//! 2. *Write*, under the writer's lock ([`LogWriter`]): a thread that needs a record handed to the operating
+//!    system writes the whole buffer with one call. A commit that is not submitted does so
+//!    [at once](super::write_through).
 //! 3. *Sync*, one thread at a time (`SyncTurn`): a thread that needs its record on the device syncs
 //!    everything written so far. Threads that arrive during a sync form the next group. So the speed of the
 //!    device determines the size of the groups.
@@ -18,13 +18,13 @@
 //! rotation, see [`super::rotation`].
 //!
 //! Locks are taken in this order: the sync lock (`SyncTurn`), the writer's lock, the lock on the prepared
-//! next segment, the commit lock. A thread may take the MANIFEST's lock while it holds the writer's lock or
-//! the next segment's lock, but never while it holds the commit lock. The holder of the writer's lock may
-//! wait for commits to be published.
+//! next segment, the commit lock. The holder of the commit lock only tries the writer's lock. A thread may
+//! take the MANIFEST's lock while it holds the writer's lock or the next segment's lock, but never while it
+//! holds the commit lock. The holder of the writer's lock may wait for commits to be published.
 
 use super::committer::Committer;
 use super::in_place::must_prepare;
-use super::log::{FIRST_BUFFER, LogWriter};
+use super::log::{KEEP_BUFFER, LogWriter, clear_for_reuse};
 use crate::error::{Error, Result};
 use crate::options::Durability;
 use crate::sync::{Ordering, lock, try_lock};
@@ -32,19 +32,19 @@ use crate::wal::LogPlace;
 use crate::wal::Lsn;
 use esker_table::SeqNo;
 
-/// A buffer with a larger capacity than this, in bytes, is freed after use. If half of it was used, the limit
-/// is `KEEP_BUSY_BUFFER`, because long values seldom come alone.
-const KEEP_BUFFER: usize = 1 << 20;
-const KEEP_BUSY_BUFFER: usize = 4 << 20;
-
 impl Committer {
-    /// Waits until everything up to `lsn` has the requested durability. The caller must hold no lock.
+    /// Waits until a published write, whose record ends at `lsn`, has the requested durability. The caller
+    /// must hold no lock.
+    ///
+    /// # Errors
+    /// `Io` or `ReadOnly`, with an unknown outcome.
     #[inline]
     pub(crate) fn persist(&self, lsn: Lsn, durability: Durability) -> Result<()> {
-        match durability {
+        let persisted = match durability {
             Durability::Buffered => self.write_to_os(lsn),
             Durability::Synced => self.sync_to_device(lsn),
-        }
+        };
+        persisted.map_err(Error::with_unknown_outcome)
     }
 
     /// Waits until everything up to `lsn` is written to the operating system.
@@ -132,10 +132,7 @@ impl Committer {
             writer.keep(closed, number, end);
             self.write_segments(writer).inspect_err(|error| self.fail_to_write(writer, error))?;
         }
-        if writer.spare.capacity() > (2 * writer.spare.len()).clamp(KEEP_BUFFER, KEEP_BUSY_BUFFER) {
-            writer.spare = Vec::with_capacity(FIRST_BUFFER);
-        }
-        writer.spare.clear();
+        clear_for_reuse(&mut writer.spare);
         self.log.written.store(end, Ordering::Release);
         Ok(())
     }
@@ -149,7 +146,7 @@ impl Committer {
     /// a full disk and the segment allows another append. The writer keeps the unwritten records for that
     /// case. None of them was acknowledged as written.
     #[cold]
-    fn fail_to_write(&self, writer: &LogWriter, error: &Error) {
+    pub(super) fn fail_to_write(&self, writer: &LogWriter, error: &Error) {
         if self.is_want_of_space(error) && writer.segment.appends_again() {
             self.run_out_of_space(error);
         } else {
@@ -185,18 +182,30 @@ impl Committer {
     /// Syncs all appended records, unless another thread has already synced up to `lsn`.
     fn sync_group(&self, lsn: Lsn) -> Result<()> {
         let Some(writer) = &self.log.writer else { return Ok(()) };
-        let (synced, appended) =
-            (|| self.log.synced.load(Ordering::Acquire), || lock(&self.state).log.appended);
+        let (synced, mut last_seqno) = (|| self.log.synced.load(Ordering::Acquire), 0);
+        let appended = || {
+            let buffer = &lock(&self.state).log;
+            last_seqno = buffer.logged;
+            buffer.appended
+        };
         let Some(turn) = self.log.sync_turn.take(lsn, synced, appended) else { return Ok(()) };
-        self.store.health.check_writable()?;
-        self.write_to_os(turn.covers)?;
+        // During a shortage, what is written is still synced. So the writes that wait for that succeed.
+        let written = self.store.health.check_writable().and_then(|()| self.write_to_os(turn.covers));
+        if self.store.health.has_ended() {
+            return written.and(self.store.health.check_writable());
+        }
         // Everything written so far is in the closed segments or in the current one. Read `written` under the
         // writer's lock, so that it is consistent with the segment's length.
         let (closed, segment, target, offset) = {
             let mut writer = self.lock_writer(writer);
-            writer.unsynced.retain(|segment| segment.synced() < segment.len());
-            writer.segment.make_room();
             let target = self.log.written.load(Ordering::Acquire);
+            if target == synced() {
+                return written;
+            }
+            writer.unsynced.retain(|segment| segment.synced() < segment.len());
+            if written.is_ok() {
+                writer.segment.make_room();
+            }
             (writer.unsynced.clone(), writer.segment.clone(), target, writer.segment.len())
         };
         // Oldest first, because a synced offset implies that everything before it is synced.
@@ -207,6 +216,7 @@ impl Committer {
         let proof = {
             let buffer = &mut lock(&self.state).log;
             buffer.synced = (segment.number(), offset);
+            self.hidden.show_up_to(target, if target >= turn.covers { last_seqno } else { 0 });
             // Recovery treats closed segments as synced only if a later record proves it. Append an empty
             // record as that proof now, instead of waiting for the next commit.
             let is_due = !closed.is_empty() && buffer.segment == segment.number();
@@ -217,7 +227,7 @@ impl Committer {
             // The requested sync has succeeded, so ignore an error here. The next write reports it.
             let _ = self.write_to_os(end);
         }
-        Ok(())
+        if target >= lsn { Ok(()) } else { written }
     }
 
     /// The number of the segment whose file is being written. Takes no lock.

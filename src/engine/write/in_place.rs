@@ -6,14 +6,14 @@
 //! operating system has it and all records before it. A kill may leave a hole, but only unacknowledged
 //! records follow that.
 //!
-//! A record that is long, or does not fit, goes to the [buffer](super::group_commit). So do later ones, until
-//! the next lease.
+//! A record that is long, or does not fit, goes [through the buffer](super::write_through). So do later ones,
+//! until the next lease.
 //!
 //! One rule keeps the two ways apart: whoever uses the segment's file or its length first ends the lease.
 //! That waits for the places which are not filled yet, and brings the length of the segment up to date.
 
 use super::committer::Committer;
-use super::log::{LogWriter, Place};
+use super::log::{LeaseEnd, LogBuffer, LogWriter, Place};
 use crate::fs::STRETCH;
 use crate::sync::{Mutex, MutexGuard, Ordering, lock};
 use crate::wal::Lsn;
@@ -37,15 +37,24 @@ impl Committer {
         writer
     }
 
-    /// Follows a successful write of the buffer, which began at `before`. Begins a lease if one is due, and
-    /// the file offers it.
+    /// Follows a successful write of the buffer, which began at `before`. Begins a lease if one is due.
     #[inline]
     pub(super) fn lease_if_due(&self, writer: &mut LogWriter, before: Lsn) {
-        if let Some(lease) = &writer.lease
-            && must_prepare(&(before..self.log.written.load(Ordering::Relaxed)))
+        if self.is_lease_due(writer, before) {
+            self.begin_lease(writer, &mut lock(&self.state).log);
+        }
+    }
+
+    /// Whether a lease should follow the write of the buffer that began at `before`, and the file offers one.
+    #[inline]
+    pub(super) fn is_lease_due(&self, writer: &LogWriter, before: Lsn) -> bool {
+        must_prepare(&(before..self.log.written.load(Ordering::Relaxed)))
             && writer.segment.ready_pages().is_some_and(|pages| pages.lease())
-            && let Some(bytes) = lock(&self.state).log.begin_lease(lease)
-        {
+    }
+
+    /// Begins a lease that is due, unless the buffer has more than its pages take.
+    pub(super) fn begin_lease(&self, writer: &mut LogWriter, buffer: &mut LogBuffer) {
+        if let Some(bytes) = writer.lease.as_ref().and_then(|lease| buffer.begin_lease(lease)) {
             writer.is_leased = true;
             if bytes > 0 {
                 self.count_written(bytes);
@@ -68,20 +77,21 @@ impl Committer {
 
     #[inline]
     pub(super) fn end_lease(&self, writer: &mut LogWriter) {
-        if !std::mem::take(&mut writer.is_leased) {
-            return;
+        if writer.is_leased {
+            let end = lock(&self.state).log.end_lease();
+            self.settle_lease(writer, end);
         }
-        let (placed, last_seqno) = {
-            let buffer = &mut lock(&self.state).log;
-            buffer.lease = None;
-            (buffer.appended - buffer.unwritten() as u64, buffer.last_placed)
-        };
-        // No writer needs the writer's lock between its append and its publication.
-        if self.visible() < last_seqno {
-            self.publish.wait_for(last_seqno, None, || false);
+    }
+
+    /// Waits for the places of a lease that has ended, and counts them as written.
+    pub(super) fn settle_lease(&self, writer: &mut LogWriter, LeaseEnd { lsn, seqno }: LeaseEnd) {
+        writer.is_leased = false;
+        // No writer needs the writer's lock or the commit lock between its append and its publication.
+        if self.visible() < seqno {
+            self.publish.wait_for(seqno, None, || false);
         }
-        writer.segment.advance(placed - self.log.written.load(Ordering::Relaxed));
-        self.log.written.store(placed, Ordering::Release);
+        writer.segment.advance(lsn - self.log.written.load(Ordering::Relaxed));
+        self.log.written.store(lsn, Ordering::Release);
     }
 
     /// Follows the publication of a commit that was written in place.

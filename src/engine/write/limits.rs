@@ -1,6 +1,6 @@
 //! [`WriteLimits`]: how large memtables, batches and the log may grow.
 
-/// Size limits of the write path.
+/// Limits of the write path.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteLimits {
     /// When the active memtables together hold this much, the largest is sealed.
@@ -13,6 +13,8 @@ pub(crate) struct WriteLimits {
     pub(crate) segment_bytes: u64,
     /// A memtable is sealed when its unflushed entries keep more than this many bytes of the log on disk.
     pub(crate) log_bytes: u64,
+    /// Whether the log stays unsynced for at most a second.
+    pub(crate) syncs_on_time: bool,
 }
 
 impl WriteLimits {

@@ -6,6 +6,7 @@ pub(crate) mod commit_state;
 pub(crate) mod committer;
 mod failures;
 mod group_commit;
+pub(crate) mod hidden;
 mod in_place;
 pub(crate) mod limits;
 pub(crate) mod log;
@@ -16,9 +17,11 @@ mod schedule;
 mod seal;
 pub(crate) mod submitted;
 mod sync_thread;
+mod timed_sync;
 pub(crate) mod unbounded_deletes;
 pub(crate) mod validation;
 mod watching;
+mod write_through;
 
 #[cfg(all(test, loom))]
 mod loom_tests;

@@ -2,8 +2,8 @@
 //!
 //! A segment may be closed before it is synced. The first record of the next segment, the link, says where
 //! the closed one ends and how far the log was synced. A sync first covers the closed segments that recovery
-//! may need, oldest first, and then the current segment. If nobody asks for a sync, much of the log may never
-//! reach the device: segments are often removed before the operating system writes them back.
+//! may need, oldest first, and then the current segment. A segment that is removed before the next sync never
+//! reaches the device.
 //!
 //! Writers should not wait for a new file. So background work [prepares](Committer::rotate_early) the next
 //! segment when the current one is nearly full, and switches to it. If a writer fills the segment before
@@ -235,6 +235,7 @@ impl Committer {
             }
             let resumed = versions
                 .resume()
+                .and_then(|()| writer.segment.cut_off_rest())
                 // Resume only if the disk has space for more than just the next record.
                 .and_then(|()| writer.segment.try_room())
                 .and_then(|()| self.write_segments(writer));

@@ -120,14 +120,15 @@ impl Committer {
     /// Seals every memtable whose unflushed entries keep too much of the log on disk. This happens in
     /// keyspaces with few writes.
     pub(crate) fn seal_idle(&self) {
-        let mut kept = 0;
+        // Not the buffer's segment: one that it has closed is counted only once the writer has left it.
+        let (current, mut kept) = (self.current_segment(), 0);
         let is_allowed = |&(_, len): &(&u64, &u64)| {
             kept += *len;
             kept <= self.limits.log_bytes
         };
         let allowed = std_lock(&self.log.closed).iter().rev().take_while(is_allowed).last().map(|(n, _)| *n);
         let mut state = lock(&self.state);
-        let limit = allowed.unwrap_or(state.log.segment);
+        let limit = allowed.unwrap_or(current);
         let is_idle = |active: &&ActiveMemtable| active.first_segment.is_some_and(|first| first < limit);
         let idle: Vec<KeyspaceId> =
             state.active.values().filter(is_idle).map(|active| active.keyspace.id).collect();

@@ -6,6 +6,7 @@ use super::options::WriteOptions;
 use crate::error::Result;
 use crate::fork::Origin;
 use crate::options::Durability;
+use crate::wal::Lsn;
 use std::fmt;
 use std::sync::Arc;
 
@@ -67,7 +68,15 @@ impl Commit {
             Durability::Buffered => committer.unwritten_end(),
             Durability::Synced => committer.log_end().0,
         };
-        let awaited = Awaited { lsn, durability };
+        Commit::requested(committer, Awaited { lsn, durability }, seqno)
+    }
+
+    /// Returns a handle that reports when the log is synced up to `lsn`.
+    pub(crate) fn of_sync(committer: &Arc<Committer>, lsn: Lsn) -> Commit {
+        Commit::requested(committer, Awaited { lsn, durability: Durability::Synced }, committer.visible())
+    }
+
+    fn requested(committer: &Arc<Committer>, awaited: Awaited, seqno: u64) -> Commit {
         if !committer.has_reached(awaited) {
             committer.request(awaited);
         }
@@ -119,7 +128,8 @@ impl Commit {
     /// Waits until the write is as durable as requested.
     ///
     /// # Errors
-    /// `Io`, `ReadOnly` or `Closed` if the log could not be written; the write may then be lost.
+    /// `Io` or `ReadOnly` if the log could not be written or synced. The write stays visible, and its
+    /// [outcome is unknown](crate::Error::is_outcome_unknown).
     pub fn wait(&self) -> Result<()> {
         self.committer.store.health.origin.check()?;
         self.committer.persist(self.awaited.lsn, self.awaited.durability)
@@ -131,7 +141,7 @@ impl Commit {
         if self.committer.has_reached(self.awaited) {
             return Some(Ok(()));
         }
-        self.committer.store.health.check_writable().err().map(Err)
+        self.committer.store.health.check_writable().err().map(|error| Err(error.with_unknown_outcome()))
     }
 
     /// [Begins](Commit::begin) the write, and calls `done` once it is as durable as requested, or has failed.

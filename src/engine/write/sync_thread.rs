@@ -1,4 +1,4 @@
-//! The sync thread, which makes submitted writes durable and runs their callbacks.
+//! The sync thread, which makes submitted writes durable, runs their callbacks, and makes the timed syncs.
 
 use super::committer::Committer;
 use super::log::{Awaited, Callback, Requested};
@@ -8,10 +8,12 @@ use crate::options::Durability;
 use crate::sync::{Ordering, lock, wait};
 use crate::workers::Duty;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::PoisonError;
 use std::task::Waker;
+use std::time::Duration;
 
 impl Committer {
-    pub(super) fn has_reached(&self, awaited: Awaited) -> bool {
+    pub(crate) fn has_reached(&self, awaited: Awaited) -> bool {
         let reached = match awaited.durability {
             Durability::Buffered => &self.log.written,
             Durability::Synced => &self.log.synced,
@@ -77,6 +79,7 @@ impl Committer {
     /// Fulfils pending requests in a store without threads of its own ([`Background::Stepped`]). Returns
     /// whether there were any.
     pub(crate) fn serve_requests(&self) -> Result<bool> {
+        self.sync_if_due();
         let (wanted, owes_calls) = {
             let state = lock(&self.requests.state);
             (self.unfinished(&state), self.owes_calls(&state))
@@ -100,17 +103,25 @@ impl Committer {
                     if state.stopped {
                         return;
                     }
-                    let wanted = self.unfinished(&state);
+                    let (wanted, time_to_sync) = (self.unfinished(&state), self.time_to_sync(&state));
                     if wanted.is_some()
+                        || time_to_sync == Some(Duration::ZERO)
                         || state.pages
                         || self.owes_calls(&state)
                         || self.store.health.check_writable().is_err()
                     {
                         break (wanted, std::mem::take(&mut state.pages));
                     }
-                    state = wait(&self.requests.changed, state);
+                    let changed = &self.requests.changed;
+                    state = match time_to_sync {
+                        Some(left) => {
+                            changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0
+                        }
+                        None => wait(changed, state),
+                    };
                 }
             };
+            self.sync_if_due();
             match wanted {
                 // An error is not needed here: handles and callbacks report it.
                 Some(wanted) => drop(self.bring_to(wanted)),
@@ -130,6 +141,7 @@ impl Committer {
                     // The task of a feed may free the space that is needed.
                     self.notify_done();
                     let _ = self.resume();
+                    self.sync_if_due();
                 }
                 if self.store.health.has_ended() {
                     return self.notify_done();
@@ -147,7 +159,7 @@ impl Committer {
         }
         if let Some(error) = failed {
             for callback in self.requests.take(|_| true) {
-                self.call(callback, Err(error.clone()));
+                self.call(callback, Err(error.clone().with_unknown_outcome()));
             }
         }
     }

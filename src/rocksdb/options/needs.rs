@@ -4,9 +4,9 @@ use super::Options;
 use crate::quota::{Quota, Share};
 use crate::status::Result;
 use crate::threads::{Threads, for_many_stores};
-use esker::Builder;
 use esker::memory::{Cache, Pool, RateLimit};
 use esker::options::{Recovery, TableIo};
+use esker::{Builder, Durability};
 use std::sync::Arc;
 
 const DEFAULT_CACHE: u64 = 32 << 20;
@@ -112,6 +112,8 @@ impl<'a> Needs<'a> {
             .recovery(if is_absolute { Recovery::Absolute } else { Recovery::TolerateTornTail })
             .table_io(io_by(self.options, "allow_mmap_reads"))
             .log_io(io_by(self.options, "allow_mmap_writes"))
+            .durability(Durability::Buffered)
+            .without_timed_syncs()
             .keep_changed_options(false)
             .allow_other_files(true);
         let mut shares: Vec<Share> = Vec::new();

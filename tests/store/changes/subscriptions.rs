@@ -197,13 +197,14 @@ fn a_reader_frees_a_full_disk() {
     env.fail_from(env.calls(), Fault::NoSpace);
     assert!(db.put("too much", [0; 3000]).is_err());
     let mut feed = db.changes(1).unwrap();
-    assert_eq!(feed.by_ref().map_while(Result::ok).count(), 40, "these are on the device");
+    let durable = std::iter::from_fn(|| feed.try_next().unwrap());
+    assert_eq!(durable.count(), 41, "what is written can still be synced");
     assert!(db.confirm_changes("reader", feed.position()).is_err());
     assert!(kept(&env).len() <= 1);
 
     env.clear_faults();
     while db.step_background().unwrap() {}
-    assert_eq!(lines(&mut feed)[0], "41 default last=");
+    assert!(lines(&mut feed).is_empty(), "the write that failed has had no effect");
     db.confirm_changes("reader", 41).unwrap();
     assert_eq!(seqno_at(open(&env.kill()).keep_changes("reader").unwrap()), 41);
 }

@@ -178,6 +178,9 @@ impl World {
     pub(super) fn settle(&mut self) -> Check {
         for _ in 0..MANY_STEPS {
             if !ok("step_background", self.db()?.step_background())? {
+                if self.store.workers == Workers::Stepped && !self.may_fail() {
+                    self.history.log_synced_up_to(self.history.overdue);
+                }
                 return Ok(());
             }
         }
@@ -208,6 +211,9 @@ impl World {
 
     pub(super) fn move_clock(&mut self, seconds: u64) {
         self.env.advance(Duration::from_secs(seconds));
+        if seconds > 0 {
+            self.history.overdue = self.history.last;
+        }
         self.state.advance_to(self.state.now + seconds);
         self.open.iter_mut().flatten().for_each(|open| open.note_time(self.state.now));
         self.seen = None;

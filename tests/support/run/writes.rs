@@ -131,7 +131,11 @@ impl World {
             Ok(Some(answer)) => answer,
             Ok(None) => return Ok(None),
             Err(halt) => {
-                self.history.entries.push(entry);
+                // After any other error, the commit must have left no trace.
+                if halt.what.contains("outcome unknown") {
+                    count("unknown outcomes", 1);
+                    self.history.entries.push(entry);
+                }
                 return Err(halt);
             }
         };

@@ -6,16 +6,51 @@ use super::packing::PackedOps;
 use crate::batch::{Ops, PayloadHeader};
 use crate::fs::LONG_RECORD;
 use crate::record::{Framing, HEADER_LEN, Link, MAX_RECORD_HEADER_LEN};
-use crate::wal::{LogPlace, LoggedValue, Lsn, Segment, ValueSegment};
+use crate::wal::{LogPlace, LoggedValue, Lsn, ValueSegment};
 use esker_table::SeqNo;
-use esker_table::stripes::Share;
 use std::collections::VecDeque;
+use std::io;
 
 /// The initial capacity of a buffer, in bytes. It holds the records of a few small puts.
 pub(crate) const FIRST_BUFFER: usize = 4 << 10;
 
+/// A buffer with a larger capacity than this, in bytes, is freed after use. If half of it was used, the limit
+/// is `KEEP_BUSY_BUFFER`, because long values seldom come alone.
+pub(crate) const KEEP_BUFFER: usize = 1 << 20;
+const KEEP_BUSY_BUFFER: usize = 4 << 20;
+
+/// More bytes than a record has besides the operations of its commit.
+const RECORD_OVERHEAD: usize = 256;
+
 /// The most segments that wait for a flush to adopt them. Their files stay open.
 const MAX_VALUE_SEGMENTS: usize = 64;
+
+/// Empties a buffer whose records are written.
+pub(crate) fn clear_for_reuse(records: &mut Vec<u8>) {
+    if records.capacity() > (2 * records.len()).clamp(KEEP_BUFFER, KEEP_BUSY_BUFFER) {
+        *records = Vec::with_capacity(FIRST_BUFFER);
+    }
+    records.clear();
+}
+
+/// The length at which a segment is nearly full.
+#[inline]
+fn nearly_full(segment_bytes: u64) -> u64 {
+    segment_bytes / 4 * 3
+}
+
+/// An end of the log, to which it can be [taken back](LogBuffer::take_back).
+pub(crate) struct EndMark {
+    offset: u64,
+    values: usize,
+}
+
+/// Where the records that were written in place end.
+pub(crate) struct LeaseEnd {
+    pub(crate) lsn: Lsn,
+    /// The first sequence number of the last of them.
+    pub(crate) seqno: SeqNo,
+}
 
 /// Records that were appended to the log and not yet written. Belongs to the commit state.
 // The fields that each commit writes come first, next to those of the commit state.
@@ -33,6 +68,8 @@ pub(crate) struct LogBuffer {
     /// The segment that records are appended to. Its file may not exist yet.
     pub(crate) segment: u64,
     framing: Framing,
+    /// Whether the next commit must plan a [timed sync](crate::write::timed_sync).
+    pub(crate) plans_sync: bool,
     /// The offset after the segment's link. The link is the first record, and describes the end of the
     /// previous segment.
     begin: u64,
@@ -70,6 +107,7 @@ impl LogBuffer {
         LogBuffer {
             segment,
             framing: Framing::of(segment, is_encrypted),
+            plans_sync: false,
             offset: HEADER_LEN as u64,
             begin: HEADER_LEN as u64,
             synced: (segment, HEADER_LEN as u64),
@@ -109,7 +147,13 @@ impl LogBuffer {
 
     /// Whether the segment is so long that background work should prepare the next one.
     pub(crate) fn is_nearly_full(&self, segment_bytes: u64) -> bool {
-        self.offset >= segment_bytes / 4 * 3
+        self.offset >= nearly_full(segment_bytes)
+    }
+
+    /// Whether the last record, which begins at `start`, has made the segment nearly full.
+    #[inline]
+    pub(crate) fn has_become_nearly_full(&self, start: u64, segment_bytes: u64) -> bool {
+        self.is_nearly_full(segment_bytes) && start < nearly_full(segment_bytes)
     }
 
     /// Whether the segment has records besides its link. A segment without such records never counts as full,
@@ -163,46 +207,85 @@ impl LogBuffer {
         self.is_marked = true;
     }
 
+    /// Makes room for a payload of `len` bytes, so that appending it does not allocate.
+    #[inline]
+    pub(crate) fn try_reserve(&mut self, len: usize) -> io::Result<()> {
+        Ok(self.records.try_reserve(len + RECORD_OVERHEAD)?)
+    }
+
     /// Appends one commit as one record. `millis` is its time, if it carries one. `packed` stands for `ops`,
-    /// if it is given. If this returns a place, the caller must fill it before it publishes the commit.
+    /// if it is given.
     #[inline(always)]
     pub(crate) fn append(
         &mut self,
-        millis: Option<u64>,
-        first_seqno: SeqNo,
+        (first_seqno, millis): (SeqNo, Option<u64>),
         ops: &Ops<'_>,
         packed: Option<&PackedOps>,
-    ) -> Option<Place> {
-        let (mut header, start) = (PayloadHeader::dated(millis, first_seqno, ops.count()), self.offset);
-        let mut place = None;
-        if let Some(packed) = packed {
-            self.append_packed(header.bytes(), first_seqno, packed);
-        } else if let Some((segment, synced)) = self.take_place(header.bytes().len() + ops.encoded_len()) {
-            self.last_placed = first_seqno;
-            place =
-                Some(Place { segment, offsets: start..self.offset, framing: self.framing, synced, header });
-        } else {
-            header.with_ops(ops, |parts| self.append_payload(parts));
+    ) {
+        let mut header = PayloadHeader::dated(millis, first_seqno, ops.count());
+        match packed {
+            Some(packed) => self.append_packed(header.bytes(), first_seqno, packed),
+            None => drop(header.with_ops(ops, |parts| self.append_payload(parts))),
         }
-        self.logged = first_seqno + u64::from(ops.count()) - 1;
-        if start / SPACING != self.offset / SPACING {
-            self.index.add(self.logged + 1, self.end());
-        }
-        place
     }
 
-    /// Moves the end of the log past a record that can be written in place. Returns its segment, and how far
-    /// that is synced.
+    /// Moves the end of the log past a commit, if its record can be written in place. The caller must fill
+    /// the place before it publishes the commit.
     #[inline(always)]
-    fn take_place(&mut self, payload_len: usize) -> Option<(Share<Segment>, u32)> {
+    pub(crate) fn take_place(
+        &mut self,
+        (first_seqno, millis): (SeqNo, Option<u64>),
+        ops: &Ops<'_>,
+    ) -> Option<Place> {
+        let header = PayloadHeader::dated(millis, first_seqno, ops.count());
+        let payload_len = header.bytes().len() + ops.encoded_len();
         // After a rotation, `records` has the link.
         let lease = self.lease.as_ref().filter(|_| self.records.is_empty() && payload_len < LONG_RECORD)?;
         let synced = u32::try_from(self.synced_offset()).ok()?;
-        let len = self.framing.record_len(synced, payload_len) as u64;
-        let segment = lease.reaching(self.offset + len)?.clone();
+        let (start, len) = (self.offset, self.framing.record_len(synced, payload_len) as u64);
+        let segment = lease.reaching(start + len)?.clone();
         self.offset += len;
         self.appended += len;
-        Some((segment, synced))
+        self.last_placed = first_seqno;
+        Some(Place { segment, offsets: start..self.offset, framing: self.framing, synced, header })
+    }
+
+    /// Notes that the last record, which begins at `start`, is a commit that stays.
+    #[inline(always)]
+    pub(crate) fn note_commit(&mut self, start: u64, last_seqno: SeqNo) {
+        self.logged = last_seqno;
+        if start / SPACING != self.offset / SPACING {
+            self.index.add(last_seqno + 1, self.end());
+        }
+    }
+
+    /// Marks the end of the log before a record that may have to be taken back.
+    pub(crate) fn mark_end(&mut self) -> EndMark {
+        // That closes an encrypted segment, and a link can only describe a segment that has a record.
+        if self.framing.is_encrypted && self.offset == HEADER_LEN as u64 {
+            self.append_payload(&[]);
+        }
+        EndMark { offset: self.offset, values: self.values.len() }
+    }
+
+    /// Removes what was appended after `mark`, and could not be written.
+    #[cold]
+    pub(crate) fn take_back(&mut self, mark: EndMark, number: impl FnOnce() -> u64) {
+        let len = self.offset - mark.offset;
+        self.records.truncate(self.records.len() - len as usize);
+        self.values.truncate(mark.values);
+        self.offset -= len;
+        self.appended -= len;
+        // The offset is a record's nonce, so no other record may be encrypted there.
+        if self.framing.is_encrypted {
+            self.rotate(number);
+        }
+    }
+
+    /// Gives out no more places.
+    pub(crate) fn end_lease(&mut self) -> LeaseEnd {
+        self.lease = None;
+        LeaseEnd { lsn: self.appended - self.unwritten() as u64, seqno: self.last_placed }
     }
 
     /// Puts a lease in force, if all unwritten records fit into its pages. Writes them there, and returns

@@ -10,7 +10,7 @@ mod requests;
 mod segments;
 mod sync_turn;
 
-pub(crate) use buffer::{FIRST_BUFFER, LogBuffer};
+pub(crate) use buffer::{KEEP_BUFFER, LeaseEnd, LogBuffer, clear_for_reuse};
 pub(crate) use lease::Place;
 pub(crate) use packing::PackedOps;
 pub(crate) use requests::{Awaited, Callback, Requested, SyncRequests};

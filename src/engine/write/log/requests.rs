@@ -33,6 +33,8 @@ pub(crate) struct Requested {
     pub(crate) written: Lsn,
     /// How far the log must be synced.
     pub(crate) synced: Lsn,
+    /// When the [timed sync](crate::write::timed_sync) is due, by the environment's monotonic clock.
+    pub(crate) sync_at: Option<Duration>,
     pub(crate) callbacks: Vec<(Awaited, Callback)>,
     /// Whether the next pages of the log should be prepared.
     pub(crate) pages: bool,

@@ -103,6 +103,7 @@ impl Store {
             batch_bytes: 1 << 20,
             segment_bytes: setup.segment_bytes,
             log_bytes: u64::MAX,
+            syncs_on_time: false,
         };
         let context = StoreContext {
             env,
