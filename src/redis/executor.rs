@@ -10,6 +10,7 @@ use crate::execution::{
 use crate::keyspace::{Keyspace, Reach, is_any_write_stalled};
 use crate::reply::Reply;
 use crate::scripts::Limits;
+use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,6 +98,7 @@ impl<H: Host> Executor<H> {
         let (completion, has_failed) = match result {
             Ok(again @ (Completion::Pending(_) | Completion::RunAgain | Completion::Blocked)) => {
                 session.effects = Default::default();
+                session.is_reading = command.is_some_and(Command::may_read);
                 return (again, false);
             }
             Ok(completion) => (completion, false),
@@ -105,6 +107,9 @@ impl<H: Host> Executor<H> {
                 (Completion::Done, true)
             }
         };
+        if let Some(command) = command.filter(|_| !writes.holds_reply(start) && output.len() > start) {
+            writes.hold_reads(&**keyspace, command.keys_read(args, session), once(start..output.len()));
+        }
         session.end_command(host, &redis.waiters, has_failed);
         (completion, has_failed)
     }
@@ -173,6 +178,9 @@ impl<H: Host> Executor<H> {
                     return None;
                 }
                 output.extend_from_slice(&outcome.reply);
+                if outcome.commit.is_none() && self.session.is_reading {
+                    writes.hold_reads(&*self.keyspace, once(None), once(start..output.len()));
+                }
                 writes.add_commit(outcome.commit, start..output.len());
             }
             Ok(resume) => {
@@ -285,6 +293,31 @@ mod tests {
             reply = connection.call(&command.split(' ').collect::<Vec<_>>()).await;
         }
         String::from_utf8(reply).unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_reply_shows_a_synced_write_only_after_its_sync() {
+        let env = esker::testing::SimEnv::new().with_background(esker::Background::Threads);
+        let db = esker::Db::builder().env(Arc::new(env.clone())).open("store").unwrap();
+        let keyspace =
+            Arc::new(crate::PlainKeyspace::open(&db, "default", esker::Durability::Synced).unwrap());
+        let redis = two_connections()[0].redis.clone();
+        let call = |command: &'static str| {
+            let mut connection = Executor::new(redis.clone(), keyspace.clone());
+            tokio::spawn(async move { connection.call(&Vec::from_iter(command.split(' '))).await })
+        };
+        call("SET other 1").await.unwrap();
+        let held = env.hold_syncs();
+        let mut waiting = vec![call("SET paid yes")];
+        tokio::task::block_in_place(|| held.wait_for(1));
+        let reads = ["GET paid", "SET paid no NX", "HGET paid f", "MGET other paid", "DBSIZE", "KEYS *"];
+        waiting.extend(reads.map(call));
+        assert_eq!(call("GET other").await.unwrap(), b"$1\r\n1\r\n");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let early = waiting.iter().position(|reply| reply.is_finished());
+        drop(held);
+        assert_eq!(early, None);
+        assert_eq!(waiting.remove(1).await.unwrap(), b"$3\r\nyes\r\n");
     }
 
     #[tokio::test(flavor = "multi_thread")]

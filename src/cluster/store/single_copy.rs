@@ -141,6 +141,14 @@ impl Store {
         replicated.get(&storage_key, wall_millis, &ReadOptions::new(), separate)
     }
 
+    /// Returns the sync that the answer to a read of `key` must wait for, if any: see
+    /// [`esker::Keyspace::pending_sync`].
+    pub fn pending_sync(&self, keyspace: KeyspaceId, key: Option<&[u8]>) -> Option<Commit> {
+        let replicated = self.records.keyspaces.get(keyspace).ok()?;
+        let storage_key = key.map(|key| layout::storage_key_of(Token::of_key(key), key));
+        replicated.heads.pending_sync(storage_key.as_deref())
+    }
+
     /// Reads several keys from one snapshot. Returns the newest visible value of each.
     ///
     /// # Errors

@@ -158,6 +158,12 @@ pub trait Local {
         keys.iter().map(|key| self.get(key)).collect()
     }
 
+    /// Returns the sync that the reply to a read of `key` must wait for, because it may show a write that is
+    /// not durable yet. `None` for `key` stands for any keys.
+    fn pending_sync(&self, _key: Option<&[u8]>) -> Option<Commit> {
+        None
+    }
+
     /// Writes pairs atomically, without a read.
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply>;
 

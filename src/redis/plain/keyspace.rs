@@ -3,9 +3,9 @@
 //! The engine stores the expiry of a key with its value, hides the value once it has expired, and removes it
 //! from disk.
 //!
-//! A write is acknowledged once it is durable, and becomes visible shortly before. Reads run on the thread of
-//! the connection: they take microseconds, and the number of LSM levels limits how much they read from the
-//! device.
+//! A write is acknowledged once it is durable. It becomes visible shortly before, so a reply that shows it
+//! waits too. Reads run on the thread of the connection: they take microseconds, and the number of LSM levels
+//! limits how much they read from the device.
 
 use super::scan;
 use super::watch::{KeyWatch, Watches};
@@ -274,6 +274,10 @@ impl Local for PlainKeyspace {
     fn get_all(&self, keys: Args<'_>) -> Result<Vec<Option<StoredValue>>, ErrorReply> {
         let options = ReadOptions::new().snapshot(&self.db.snapshot());
         keys.iter().map(|key| self.get_with(key, &options)).collect()
+    }
+
+    fn pending_sync(&self, key: Option<&[u8]>) -> Option<Commit> {
+        self.data.pending_sync(key)
     }
 
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {

@@ -112,6 +112,10 @@ impl Local for SingleCopy {
         Ok(found.into_iter().map(|value| value.map(stored)).collect())
     }
 
+    fn pending_sync(&self, key: Option<&[u8]>) -> Option<Commit> {
+        self.keyspace.node.store().pending_sync(self.id, key)
+    }
+
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
         let pair =
             |put: &Put<'_>| Pair { key: put.key.into(), value: put.value.into(), expires_at: put.expires_at };

@@ -413,6 +413,8 @@ impl Driver {
         if self.stopping.is_some() {
             return to.answer(Response::Rejected(Rejection::NotReady(STOPPED.to_owned())));
         }
+        let to =
+            if self.views.borrow().is_alone() { to.after_sync(&self.shared.store, &request) } else { to };
         self.last_request += 1;
         let id = self.last_request;
         self.pending_requests.insert(id, PendingRequest { to, is_write: request.operation.is_write() });

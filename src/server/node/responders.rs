@@ -1,6 +1,7 @@
 //! Delivers responses to the callers of requests, also when the node stops before it has answered.
 
-use esker_cluster::request::{Rejection, Request, Response};
+use esker_cluster::request::{Operation, Rejection, Request, Response};
+use esker_cluster::store::Store;
 use std::sync::Arc;
 
 /// The reason that callers get from a stopped node.
@@ -39,6 +40,24 @@ pub(super) enum Responder {
 }
 
 impl Responder {
+    /// Holds back the response to a read until the writes that it may show are durable. A node that is alone
+    /// needs this, because its Redis commands write to the store past its replica.
+    pub(super) fn after_sync(self, store: &Arc<Store>, request: &Request) -> Responder {
+        let key = match &request.operation {
+            Operation::Get { key, .. } => Some(key.clone()),
+            Operation::Scan { .. } => None,
+            _ => return self,
+        };
+        let (store, keyspace) = (store.clone(), request.keyspace);
+        Responder::One(Box::new(move |response| match store.pending_sync(keyspace, key.as_deref()) {
+            None => self.answer(response),
+            Some(sync) => sync.on_done(move |synced| match synced {
+                Ok(()) => self.answer(response),
+                Err(error) => self.answer(Response::Rejected(Rejection::NotReady(error.to_string()))),
+            }),
+        }))
+    }
+
     pub(super) fn answer(self, response: Response) {
         match self {
             Responder::One(answer) => answer(response),
@@ -79,7 +98,6 @@ mod tests {
     use super::*;
     use esker::{Durability, Slice};
     use esker_cluster::request::Level;
-    use esker_cluster::request::Operation;
     use esker_cluster::store::{Change, KeyspaceId};
     use std::sync::Mutex;
     use std::time::Duration;

@@ -212,6 +212,24 @@ impl Command {
         !self.has(Flag::Alone) && !(self.is_alone)(args, session)
     }
 
+    /// Whether its reply may depend on what keys hold.
+    pub(crate) fn may_read(&self) -> bool {
+        self.access != KeyAccess::None || self.has_role(Role::RunsTransaction)
+    }
+
+    /// Returns the keys on which its reply may depend. `None` stands for keys that it does not name.
+    pub(crate) fn keys_read<'a>(
+        &self,
+        args: Args<'a>,
+        session: &Session,
+    ) -> impl Iterator<Item = Option<&'a [u8]>> + use<'a> {
+        let may_read = self.may_read() && self.takes(args);
+        let mut named = may_read.then(|| self.keys_of(args)).into_iter().flatten().peekable();
+        let reads_others =
+            may_read && (named.peek().is_none() || self.has(Flag::Eval) || !self.can_join(args, session));
+        named.map(Some).chain(reads_others.then_some(None))
+    }
+
     /// Returns the arguments in `args` that are keys. If a script's number of keys is invalid, there are
     /// none.
     pub(crate) fn keys_of<'a>(&self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {

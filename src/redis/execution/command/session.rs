@@ -63,6 +63,8 @@ pub struct Session {
     pub events: Vec<Event>,
     /// What a suspended command has waited for. The command takes it when it runs again.
     pub(crate) resume: Resume,
+    /// Whether the suspended command may read keys.
+    pub(crate) is_reading: bool,
     pub(crate) runs: Runs,
     pub(crate) multi: Multi,
     /// Boxed, so that an idle connection needs only a pointer.

@@ -3,8 +3,8 @@
 //! A blind write does not depend on what is stored, so its reply is known at once. The reply goes to the
 //! output while the write is still in the batch: such a reply is *unconfirmed*. The batch becomes visible
 //! before anything that could see its writes: a read, a read-modify-write, a change of the database, the end
-//! of the input. Nothing is sent before the last write is durable. If a write fails,
-//! [`PipelineWrites::confirm`] replaces its reply by an error.
+//! of the input. Nothing is sent before the last write is durable, and so are the writes of others that a
+//! reply shows. If a write fails, [`PipelineWrites::confirm`] replaces these replies by errors.
 
 use crate::args::KeptArgs;
 use crate::error_reply::ErrorReply;
@@ -108,10 +108,30 @@ impl PipelineWrites {
         }
     }
 
+    /// Holds back replies that may show a write which is not durable yet. `keys` are those that their
+    /// commands have read, and `None` among them stands for any.
+    pub(crate) fn hold_reads<'k>(
+        &mut self,
+        keyspace: &dyn Keyspace,
+        mut keys: impl Iterator<Item = Option<&'k [u8]>>,
+        replies: impl Iterator<Item = Range<usize>>,
+    ) {
+        let Reach::Local(local) = keyspace.reach() else { return };
+        // A command that reads has made the collected writes visible first.
+        if self.commands.is_empty() {
+            self.add_shared_commit(keys.find_map(|key| local.pending_sync(key)), replies);
+        }
+    }
+
+    /// Whether a reply at or after offset `from` waits for a write.
+    pub(crate) fn holds_reply(&self, from: usize) -> bool {
+        self.unconfirmed.last().is_some_and(|reply| reply.start >= from)
+    }
+
     /// Stops tracking the replies at or after offset `from`, which the caller removes from the output. Their
     /// writes still take effect.
     pub fn forget_replies(&mut self, from: usize) {
-        while self.unconfirmed.last().is_some_and(|reply| reply.start >= from) {
+        while self.holds_reply(from) {
             self.unconfirmed.pop();
             if let Some(command) = self.commands.iter_mut().rfind(|command| command.has_reply) {
                 command.has_reply = false;

@@ -81,7 +81,12 @@ impl Batch {
         if ran.is_ok()
             && let Ok(commit) = write(storage, &mut run.workspace, terms)
         {
-            writes.add_shared_commit(commit, replies);
+            if commit.is_some() {
+                writes.add_shared_commit(commit, replies);
+            } else {
+                let keys = commands().flat_map(|(command, args)| command.keys_read(args, run.session));
+                writes.hold_reads(&**run.keyspace, keys, replies);
+            }
             return true;
         }
         output.truncate(start);
