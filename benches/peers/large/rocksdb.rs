@@ -7,7 +7,8 @@
 use super::history::Write;
 use super::subject::Subject;
 use crate::command::Large;
-use crate::peer::rocksdb::{ANY_ENTRY_SIZE, table_options, walk};
+use crate::peer::rocksdb::{ANY_ENTRY_SIZE, table_options, walk, with_timed_sync};
+use crate::peer::timed_sync::TimedSync;
 use crate::peer::{Order, Result, Visit};
 use rocksdb::{
     Cache, ColumnFamily, DB, DBCompressionType, Options, ReadOptions, WaitForCompactOptions, WriteBatch,
@@ -18,7 +19,7 @@ use std::path::Path;
 const BYTES_PER_SYNC: u64 = 1 << 20;
 
 struct Rocks {
-    db: DB,
+    db: TimedSync<DB>,
     names: Vec<String>,
     read: ReadOptions,
 }
@@ -48,7 +49,7 @@ fn open_with(mut options: Options, dir: &Path, large: &Large) -> Result<Box<dyn 
     options.set_max_subcompactions(cores as u32);
     let names = Vec::from_iter((0..large.keyspaces).map(|number| format!("k{number}")));
     let db = DB::open_cf_with_opts(&options, dir, names.iter().map(|name| (name, options.clone())))?;
-    Ok(Box::new(Rocks { db, names, read: ReadOptions::default() }))
+    Ok(Box::new(Rocks { db: with_timed_sync(db), names, read: ReadOptions::default() }))
 }
 
 impl Rocks {

@@ -1,5 +1,6 @@
 //! fjall.
 
+use super::timed_sync::TimedSync;
 use super::{Extra, Found, Keys, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use fjall::config::{
     BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
@@ -11,7 +12,7 @@ use fjall::{
 use std::path::Path;
 
 pub(super) struct Fjall {
-    db: Database,
+    db: TimedSync<Database>,
     transactions: Option<OptimisticTxDatabase>,
     keyspace: Keyspace,
     synced: bool,
@@ -35,6 +36,7 @@ impl Fjall {
                 .max_memtable_size(setup.write_buffer as u64)
         };
         let keyspace = db.keyspace("default", options)?;
+        let db = TimedSync::new(db, |db| Ok(db.persist(PersistMode::SyncData)?));
         Ok(Fjall { db, transactions, keyspace, synced: setup.synced })
     }
 

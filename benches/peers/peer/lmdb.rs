@@ -1,6 +1,6 @@
-//! LMDB, by `heed`: a memory-mapped copy-on-write tree. It has no compression and, if writes are not synced,
-//! no protection from a crash of the system. It shows the upper limit for reads from memory. Its unsynced
-//! writes are not comparable with those of the other stores.
+//! LMDB, by `heed`: a memory-mapped copy-on-write tree. It has no compression and no checksums. Unless each
+//! write is synced, a crash of the system can damage it, although it is synced each second like the others.
+//! It shows the upper limit for reads from memory.
 //!
 //! The only `unsafe` block opens the environment. Opening the same directory twice in a process, or changing
 //! its files from outside, would be undefined behaviour. After a crash of the system with `NO_SYNC` the store
@@ -8,6 +8,7 @@
 
 #![expect(unsafe_code, reason = "heed's open is unsafe")]
 
+use super::timed_sync::TimedSync;
 use super::{Keys, Order, Peer, Result, Store, Visit};
 use heed::types::{Bytes, DecodeIgnore};
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions};
@@ -18,7 +19,7 @@ use std::path::Path;
 const MAP_BYTES: usize = 64 << 30;
 
 pub(crate) struct Lmdb {
-    pub(crate) env: Env,
+    pub(crate) env: TimedSync<Env>,
     pub(crate) pairs: Database<'static, Bytes, Bytes>,
 }
 
@@ -38,7 +39,7 @@ impl Lmdb {
             opener.create_database(transaction, None).map(CommitOrAbort::<_, ()>::Commit)
         })?;
         let pairs = created.commit().ok_or("the database could not be created")?;
-        Ok(Lmdb { env, pairs })
+        Ok(Lmdb { env: TimedSync::new(env, |env| Ok(env.force_sync()?)), pairs })
     }
 }
 

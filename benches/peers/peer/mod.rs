@@ -2,9 +2,9 @@
 //!
 //! All stores have settings that are as similar as possible: the same memory for cache and write buffer,
 //! blocks of 4 KiB, 10 filter bits per key, two background threads, and a log that is handed to the operating
-//! system with every write. RocksDB and fjall compress every level with LZ4, as `esker-block` does.
-//! `esker-plain`, LMDB and redb do not compress. Bf-Tree and SurrealKV have the same memory, and otherwise
-//! the settings that their makers advise.
+//! system with every write, and synced within a second. RocksDB and fjall compress every level with LZ4, as
+//! `esker-block` does. `esker-plain`, LMDB and redb do not compress. Bf-Tree and SurrealKV have the same
+//! memory, and otherwise the settings that their makers advise.
 
 mod array;
 #[cfg(feature = "bf-tree")]
@@ -20,6 +20,8 @@ mod redb;
 pub(crate) mod rocksdb;
 #[cfg(feature = "surrealkv")]
 mod surrealkv;
+#[cfg(any(feature = "rocksdb", feature = "fjall", feature = "lmdb", feature = "redb"))]
+pub(crate) mod timed_sync;
 mod version;
 
 use crate::named::Named as _;

@@ -1,5 +1,6 @@
-//! redb. Writes that are not synced are in no file, so they are lost if the process is killed.
+//! redb. Until the next sync, writes are in no file, so they are lost if the process is killed.
 
+use super::timed_sync::TimedSync;
 use super::{Order, Peer, Result, Setup, Store, Visit};
 use redb::{
     Database, Durability, ReadableDatabase, ReadableTableMetadata as _, TableDefinition, WriteTransaction,
@@ -9,7 +10,7 @@ use std::path::Path;
 const PAIRS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pairs");
 
 pub(super) struct Redb {
-    db: Database,
+    db: TimedSync<Database>,
     synced: bool,
 }
 
@@ -18,6 +19,8 @@ impl Redb {
         std::fs::create_dir_all(dir)?;
         let db =
             Database::builder().set_cache_size(setup.cache + setup.write_buffer).create(dir.join("redb"))?;
+        // A commit is durable by default, together with all before it.
+        let db = TimedSync::new(db, |db| Ok(db.begin_write()?.commit()?));
         let peer = Redb { db, synced: setup.synced };
         peer.write(|transaction| {
             transaction.open_table(PAIRS)?;

@@ -1,5 +1,6 @@
 //! RocksDB, with its settings and calls for fast lookups in memory.
 
+use super::timed_sync::TimedSync;
 use super::{Extra, Found, Keys, Order, Peer, Result, Setup, Store, Visit};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBAccess, DBCompressionType, DBRawIteratorWithThreadMode,
@@ -12,7 +13,7 @@ use std::path::Path;
 pub(crate) const ANY_ENTRY_SIZE: usize = 0;
 
 pub(super) struct Rocks {
-    db: Opened,
+    db: TimedSync<Opened>,
     read: ReadOptions,
     write: WriteOptions,
 }
@@ -29,6 +30,11 @@ pub(crate) fn table_options(cache: &Cache) -> BlockBasedOptions {
     tables.set_bloom_filter(10.0, false);
     tables.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
     tables
+}
+
+/// Syncs the log of `db` as often as Esker syncs its own.
+pub(crate) fn with_timed_sync(db: DB) -> TimedSync<DB> {
+    TimedSync::new(db, |db| Ok(db.flush_wal(true)?))
 }
 
 impl Rocks {
@@ -55,13 +61,17 @@ impl Rocks {
             Some(Extra::Transactions) => Opened::Optimistic(OptimisticTransactionDB::open(&options, dir)?),
             _ => Opened::Plain(DB::open_cf_with_opts(&options, dir, families)?),
         };
+        let db = TimedSync::new(db, |db| match db {
+            Opened::Plain(db) => Ok(db.flush_wal(true)?),
+            Opened::Optimistic(db) => Ok(db.flush_wal(true)?),
+        });
         let mut write = WriteOptions::default();
         write.set_sync(setup.synced);
         Ok(Rocks { db, read: ReadOptions::default(), write })
     }
 
     fn plain(&self) -> Result<&DB> {
-        match &self.db {
+        match &*self.db {
             Opened::Plain(db) => Ok(db),
             Opened::Optimistic(_) => Err("the store was opened for transactions".into()),
         }
@@ -78,7 +88,7 @@ impl Store for Rocks {
     }
 
     fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<bool> {
-        let value = match &self.db {
+        let value = match &*self.db {
             Opened::Plain(db) => db.get_pinned_opt(key, &self.read)?,
             Opened::Optimistic(db) => db.get_pinned_opt(key, &self.read)?,
         };
@@ -86,7 +96,7 @@ impl Store for Rocks {
     }
 
     fn scan(&self, from: &[u8], order: Order, visit: Visit<'_>) -> Result<()> {
-        match &self.db {
+        match &*self.db {
             Opened::Plain(db) => walk(db.raw_iterator(), from, order, visit),
             Opened::Optimistic(db) => walk(db.raw_iterator(), from, order, visit),
         }
@@ -176,7 +186,7 @@ impl Peer for Rocks {
         writes: &[(Vec<u8>, Vec<u8>)],
         found: Found<'_>,
     ) -> Result<()> {
-        let Opened::Optimistic(db) = &self.db else {
+        let Opened::Optimistic(db) = &*self.db else {
             return Err("the store was not opened for transactions".into());
         };
         loop {

@@ -1,4 +1,5 @@
-//! [`Subject`]: a store as the patterns use it. No write is synced, and each read has a cursor of its own.
+//! [`Subject`]: a store as the patterns use it. Writes are synced within a second, and each read has a cursor
+//! of its own.
 
 mod esker;
 #[cfg(feature = "lmdb")]

@@ -6,7 +6,8 @@
 use super::Subject;
 use crate::mixed::Mixed;
 use crate::mixed::record::{Change, Key, stamp};
-use crate::peer::rocksdb::{ANY_ENTRY_SIZE, table_options, walk};
+use crate::peer::rocksdb::{ANY_ENTRY_SIZE, table_options, walk, with_timed_sync};
+use crate::peer::timed_sync::TimedSync;
 use crate::peer::{Order, Result, Visit};
 use rocksdb::{Cache, DB, DBCompressionType, Options, ReadOptions, WriteBatch};
 use std::ops::Range;
@@ -16,7 +17,7 @@ use std::path::Path;
 const CACHE_FOR_A_ROW: usize = 2 << 10;
 
 struct Rocks {
-    db: DB,
+    db: TimedSync<DB>,
     read: ReadOptions,
 }
 
@@ -29,7 +30,7 @@ pub(super) fn open(dir: &Path, mixed: &Mixed) -> Result<Box<dyn Subject>> {
         .set_block_based_table_factory(&table_options(&Cache::new_hyper_clock_cache(cache, ANY_ENTRY_SIZE)));
     options.set_write_buffer_size(half / 2);
     options.set_compression_type(DBCompressionType::Lz4);
-    Ok(Box::new(Rocks { db: DB::open(&options, dir)?, read: ReadOptions::default() }))
+    Ok(Box::new(Rocks { db: with_timed_sync(DB::open(&options, dir)?), read: ReadOptions::default() }))
 }
 
 impl Subject for Rocks {
