@@ -41,7 +41,7 @@ pub enum Durability {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum TableIo {
-    /// Through memory maps. Reads of uncompressed blocks need no copy. Short log records are copied straight
+    /// Through memory maps. Reads of tables need no system call. Short log records are copied straight
     /// into the system's page cache, unless the log is synced often. While the tables are larger than memory,
     /// their data blocks are read with `pread`.
     #[default]

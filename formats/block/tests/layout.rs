@@ -1,6 +1,5 @@
-//! Tests of what the format `block` promises beyond the contract: mapped values are not copied, verification
-//! finds every changed byte, blocks end at the right places, and the memory of a reader does not grow with
-//! the data.
+//! Tests of what the format `block` promises beyond the contract: verification finds every changed byte,
+//! blocks end at the right places, and the memory of a reader does not grow with the data.
 
 use esker_format_block::{BlockFormat, DictFormat};
 use esker_table::codec::Compression;

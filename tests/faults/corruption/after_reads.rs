@@ -7,6 +7,7 @@ use esker::tools::{BackupPlace, Backups};
 use esker::{Builder, ByLevel, Db, Env, KeyspaceOptions, MIN_MEMORY_BUDGET};
 use esker_format_leveldb::LevelDbFormat;
 use esker_format_rocksdb::RocksDbFormat;
+use esker_migrate::{Engine, Export};
 use std::fs::File;
 use std::io::{Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
@@ -86,6 +87,12 @@ fn bits_that_change_after_a_read_reach_no_answer_and_no_new_table() {
         damage_values(dir.path(), &damaged);
         assert!(refused_gets(&db) > 0, "{format}: the cache has hidden all damage");
         assert!(damaged.iter().zip(&held).all(|(&number, held)| *held == value(number)), "{format}");
+
+        let (mut export, elsewhere) = (Export::new(Engine::RocksDb), tempfile::tempdir().unwrap());
+        export.add(&db, &db.keyspaces()).unwrap();
+        let exported = export.write(elsewhere.path().join("export"), &mut |_, _| ());
+        assert!(exported.is_err_and(|error| error.is_corruption()), "{format}");
+        drop(export);
 
         (0..PAIRS).step_by(4).for_each(|number| db.put(key(number) + "+", "later").unwrap());
         let compacted = db.flush().and_then(|()| db.compact(..));
