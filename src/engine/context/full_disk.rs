@@ -14,7 +14,7 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_secs(15);
 const PAUSE_IF_UNKNOWN: Duration = Duration::from_secs(5);
 
-/// The pause after a lack of descriptors or memory. Nothing tells when that is over, and a retry fills no disk.
+/// The pause after a lack of descriptors or memory. Nothing tells its end, and a retry fills no disk.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The pause ends early if the free space has grown by more than this many bytes.

@@ -3,7 +3,7 @@
 //! - The log or the MANIFEST could not be written or synced: the store is read-only until it is opened again.
 //!   Even if a later write or sync succeeds, the data of the failed one may be lost.
 //! - The log or the MANIFEST met a [shortage](Error::is_shortage), such as a full disk: the store is
-//!   read-only until that is over, and then resumes. No write that depends on unwritten data was acknowledged.
+//!   read-only until that is over, and then resumes. No write that needs unwritten data was acknowledged.
 //! - A flush or a compaction met a shortage: the store stays writable, and they pause. See [`FullDisk`].
 //! - Background work failed for another reason, for example because of a damaged table: the store is
 //!   read-only until it is opened again.

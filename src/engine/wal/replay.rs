@@ -9,8 +9,8 @@
 //! of which segment the log was synced. A record that states a synced offset in its own segment proves that
 //! all earlier segments were synced.
 //!
-//! The segment of an opening may *pass over* the last segments, if they have no commit: it names the one before
-//! them as its predecessor. They are no part of the log from then on, and are removed.
+//! The segment of an opening may *pass over* the last segments, if they have no commit: it names the one
+//! before them as its predecessor. They are no part of the log from then on, and are removed.
 
 use crate::encryption::Keys;
 use crate::fs::filename::FileName;

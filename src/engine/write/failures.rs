@@ -12,7 +12,7 @@ impl Committer {
         self.tell_read_only(error, is_news);
     }
 
-    /// Makes the store read-only for a [shortage](Error::is_shortage), until it can [resume](Committer::resume).
+    /// Makes the store read-only for a [shortage](Error::is_shortage), until it [resumes](Committer::resume).
     pub(super) fn run_out_of_space(&self, error: &Error) {
         let is_news = self.store.health.run_out_of_space(error);
         self.tell_read_only(error, is_news);
