@@ -48,6 +48,16 @@ impl BlockBuilder {
         self.value_ends.push(self.values.len());
     }
 
+    /// Takes the memory to add a value of `len` bytes, and to [finish](BlockBuilder::finish) into `out`.
+    #[cold]
+    pub(crate) fn reserve(&mut self, user_key: &[u8], len: usize, out: &mut Vec<u8>) -> std::io::Result<()> {
+        // A column's width for each entry, beyond the estimate.
+        let body = self.estimate_with(user_key, len) + (self.trailers.len() + 1) * 4;
+        self.values.try_reserve(len)?;
+        out.clear();
+        Ok(out.try_reserve(body)?)
+    }
+
     /// The user key of entry `i`.
     pub(crate) fn key(&self, i: usize) -> &[u8] {
         let start = if i == 0 { 0 } else { self.key_ends[i - 1] };

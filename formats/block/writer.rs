@@ -268,9 +268,13 @@ impl TableWriter for BlockWriter<'_> {
             None => {
                 self.flush_rows()?;
                 self.make_room(user_key, value.len(), new_key)?;
-                self.block.add(user_key, trailer, value);
                 // A value longer than the block size has a block of its own.
-                value.len() > self.block_size
+                let is_long = value.len() > self.block_size;
+                if is_long {
+                    self.block.reserve(user_key, value.len(), &mut self.body).map_err(TableError::Io)?;
+                }
+                self.block.add(user_key, trailer, value);
+                is_long
             }
         };
         if self.rows.is_some() {

@@ -105,6 +105,11 @@ impl TableWriter for PlainWriter<'_> {
         let Ok(location) = u32::try_from(at / UNIT as u64) else {
             return Err(TableError::invalid("a table of the format `plain` holds 16 GiB and no more"));
         };
+        if value.len() > BUFFER {
+            // The lengths, the trailer and the padding take less than a line.
+            let room = self.buffer.try_reserve(user_key.len() + value.len() + LINE);
+            room.map_err(|error| TableError::Io(error.into()))?;
+        }
         let new_key = self.entries.is_new_key(user_key);
         EntryLayout::encode(user_key, trailer, value, &mut self.buffer);
         self.index.add(user_key, location);

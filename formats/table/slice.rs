@@ -114,7 +114,9 @@ impl Slice {
     /// Allocates `len` zero bytes, and calls `fill` to overwrite them. Returns `None` if `fill` does.
     #[inline]
     pub fn filled(len: usize, fill: impl FnOnce(&mut [u8]) -> Option<()>) -> Option<Slice> {
-        Growing::filled(len, |out| fill(out).ok_or(())).ok().map(Growing::freeze)
+        let mut growing = Growing::with_capacity(len);
+        growing.fill(|out| fill(out).ok_or(())).ok()?;
+        Some(growing.freeze())
     }
 
     /// Creates a slice of all the bytes of `owner`. The slice keeps the owner alive.
@@ -280,18 +282,34 @@ pub(crate) const SLACK: usize = 32;
 
 /// A fixed-capacity heap buffer that is filled once, from front to back, and then frozen into a slice.
 pub(crate) struct Growing {
-    lines: Lines,
+    /// The bytes that are initialised. Its owner has the whole buffer, and its pointer may write there.
+    written: Slice,
     capacity: usize,
-    /// The number of bytes that are initialised.
-    len: usize,
 }
 
 impl Growing {
     /// Allocates memory for `capacity` bytes.
     #[inline]
     pub(crate) fn with_capacity(capacity: usize) -> Growing {
-        let lines = Arc::new_uninit_slice(capacity.saturating_add(SLACK).div_ceil(LINE));
-        Growing { lines, capacity, len: 0 }
+        let mut lines: Lines = Arc::new_uninit_slice(capacity.saturating_add(SLACK).div_ceil(LINE));
+        let Some(room) = Arc::get_mut(&mut lines) else { unreachable!("new memory is shared") };
+        let data = NonNull::from(room).cast();
+        Growing { written: Slice { data, len: 0, owner: Some(Holder::Lines(lines)) }, capacity }
+    }
+
+    /// Like [`with_capacity`](Growing::with_capacity), but `None` if there is no memory for a long buffer.
+    #[inline]
+    pub(crate) fn try_with_capacity(capacity: usize) -> Option<Growing> {
+        if capacity < LONG_COPY {
+            return Some(Growing::with_capacity(capacity));
+        }
+        let mut room = Vec::<u8>::new();
+        room.try_reserve_exact(capacity.saturating_add(SLACK)).ok()?;
+        let data = NonNull::new(room.as_mut_ptr())?;
+        Some(Growing {
+            written: Slice { data, len: 0, owner: Some(Holder::Owner(Arc::new(room))) },
+            capacity,
+        })
     }
 
     /// Returns the capacity in bytes, not counting `SLACK`.
@@ -301,23 +319,18 @@ impl Growing {
 
     /// The number of bytes that were written.
     pub(crate) fn len(&self) -> usize {
-        self.len
+        self.written.len
     }
 
     /// The bytes that were written.
     pub(crate) fn written(&self) -> &[u8] {
-        // SAFETY: `len` bytes are initialised.
-        unsafe { std::slice::from_raw_parts(self.lines.as_ptr().cast(), self.len) }
+        &self.written
     }
 
     /// Returns a pointer to the first byte. The caller may write up to `capacity` + [`SLACK`] bytes there.
     #[inline]
     pub(crate) fn as_mut_ptr(&mut self) -> *mut u8 {
-        // A `Growing` is the only owner of its buffer, so `get_mut` always succeeds.
-        match Arc::get_mut(&mut self.lines) {
-            Some(lines) => lines.as_mut_ptr().cast(),
-            None => unreachable!("memory that is being written is shared"),
-        }
+        self.written.data.as_ptr()
     }
 
     /// Sets the number of bytes that were written.
@@ -326,36 +339,35 @@ impl Growing {
     /// The first `len` bytes are initialised, and `len` is at most the capacity.
     pub(crate) unsafe fn set_len(&mut self, len: usize) {
         debug_assert!(len <= self.capacity);
-        self.len = len;
+        self.written.len = len;
     }
 
-    /// Allocates `len` zero bytes, and calls `fill` to overwrite them.
+    /// Zeroes the whole capacity, and calls `fill` to overwrite it.
     ///
     /// # Errors
-    /// Returns any error from `fill`.
-    pub(crate) fn filled<E>(len: usize, fill: impl FnOnce(&mut [u8]) -> Result<(), E>) -> Result<Growing, E> {
-        let mut growing = Growing::with_capacity(len);
-        let base = growing.as_mut_ptr();
-        // SAFETY: there is room for `len` bytes, and they are initialised before `fill` gets them.
+    /// Returns any error from `fill`. No byte then counts as written.
+    pub(crate) fn fill<E>(&mut self, fill: impl FnOnce(&mut [u8]) -> Result<(), E>) -> Result<(), E> {
+        self.written.len = 0;
+        let base = self.as_mut_ptr();
+        // SAFETY: there is room for `capacity` bytes, and they are initialised before `fill` gets them.
         fill(unsafe {
-            base.write_bytes(0, len);
-            std::slice::from_raw_parts_mut(base, len)
+            base.write_bytes(0, self.capacity);
+            std::slice::from_raw_parts_mut(base, self.capacity)
         })?;
-        growing.len = len;
-        Ok(growing)
+        self.written.len = self.capacity;
+        Ok(())
     }
 
     /// The written bytes as a slice.
     #[inline]
     pub(crate) fn freeze(self) -> Slice {
-        let data = NonNull::from(&*self.lines).cast();
-        Slice { data, len: self.len, owner: Some(Holder::Lines(self.lines)) }
+        self.written
     }
 }
 
 impl fmt::Debug for Growing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {} bytes", self.len, self.capacity)
+        write!(f, "{} of {} bytes", self.len(), self.capacity)
     }
 }
 
@@ -492,15 +504,18 @@ mod tests {
 
     #[test]
     fn memory_is_filled_where_it_stays() {
-        for len in [0, 1, 63, 64, 65, 4096, 5000] {
-            let filled = Growing::filled(len, |out| {
+        for len in [0, 1, 63, 64, 65, 4096, 5000, LONG_COPY] {
+            let mut growing = Growing::try_with_capacity(len).unwrap();
+            let filled = growing.fill(|out| {
                 assert!(out.len() == len && out.iter().all(|&byte| byte == 0));
                 out.fill(7);
                 Ok::<(), ()>(())
             });
-            assert_eq!(filled.unwrap().freeze(), vec![7u8; len]);
+            filled.unwrap();
+            assert_eq!(growing.freeze(), vec![7u8; len]);
         }
-        assert_eq!(Growing::filled(5, |_| Err("no")).unwrap_err(), "no");
+        assert_eq!(Growing::with_capacity(5).fill(|_| Err("no")), Err("no"));
+        assert!(Growing::try_with_capacity(usize::MAX).is_none());
     }
 
     #[test]

@@ -86,7 +86,7 @@ impl Compression {
 /// [`TAG_NONE`].
 ///
 /// # Errors
-/// If the bytes are damaged, or this build cannot decompress them.
+/// If the bytes are damaged, this build cannot decompress them, or there is no memory for the result.
 pub fn decompress(tag: u8, stored: &[u8]) -> Result<Slice, DecompressError> {
     let mut decoding = Decoding::begin(tag, stored)?;
     decoding.reach(decoding.plain_len())?;
@@ -131,7 +131,7 @@ impl<'a> Decoding<'a> {
     /// bytes of memory at once.
     ///
     /// # Errors
-    /// If the compression byte is not known.
+    /// If the compression byte is not known, or there is no memory.
     #[inline]
     pub fn of(tag: u8, body: &'a [u8], plain_len: usize) -> Result<Decoding<'a>, DecompressError> {
         let rest = match tag {
@@ -139,7 +139,7 @@ impl<'a> Decoding<'a> {
             TAG_ZSTD => Rest::Zstd(body),
             _ => return Err(DecompressError::Unavailable(format!("compression {tag} is not known"))),
         };
-        Ok(Decoding { rest, out: Growing::with_capacity(plain_len) })
+        Ok(Decoding { rest, out: Growing::try_with_capacity(plain_len).ok_or(DecompressError::OutOfMemory)? })
     }
 
     /// Returns the length of the whole block after decompression.
@@ -165,7 +165,7 @@ impl<'a> Decoding<'a> {
                 }
             }
             Rest::Zstd(frame) => {
-                self.out = Growing::filled(plain_len, |out| match zstandard::decompress(frame, out)? {
+                self.out.fill(|out| match zstandard::decompress(frame, out)? {
                     written if written == plain_len => Ok(()),
                     written => Err(DecompressError::Damaged(format!(
                         "a block has {written} bytes instead of {plain_len}"

@@ -10,6 +10,8 @@ pub enum DecompressError {
     Damaged(String),
     /// The compression is unknown or not part of this build.
     Unavailable(String),
+    /// There is no memory for the decompressed block. That says nothing about its bytes.
+    OutOfMemory,
 }
 
 impl DecompressError {
@@ -18,6 +20,7 @@ impl DecompressError {
         match self {
             DecompressError::Damaged(what) => TableError::corruption(offset, what),
             DecompressError::Unavailable(what) => TableError::unsupported(what),
+            DecompressError::OutOfMemory => TableError::Io(std::io::ErrorKind::OutOfMemory.into()),
         }
     }
 }

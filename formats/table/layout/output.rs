@@ -58,6 +58,10 @@ impl<'a> Output<'a> {
     /// # Errors
     /// As [`write`](Output::write).
     pub fn write_block(&mut self, body: &[u8], compression: Compression) -> Result<(u64, u32, u8)> {
+        if let Err(error) = stored::make_room(body.len(), &mut self.framed) {
+            self.failed = true;
+            return Err(TableError::Io(error));
+        }
         let mut framed = std::mem::take(&mut self.framed);
         let tag = stored::seal(body, compression, &mut framed);
         let written = self.write(&framed);

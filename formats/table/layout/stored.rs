@@ -16,6 +16,17 @@ use crate::{Result, Slice, TableError};
 /// The length of the frame: compression byte and checksum.
 pub const FRAME: usize = 5;
 
+/// Clears `out`, and gives it the room that [`seal`] needs for a body of `len` bytes.
+///
+/// # Errors
+/// `OutOfMemory`.
+pub fn make_room(len: usize, out: &mut Vec<u8>) -> std::io::Result<()> {
+    // Both codecs want room for their worst case, which is below this.
+    const MAX_OVERHEAD: usize = 128;
+    out.clear();
+    Ok(out.try_reserve(len + len / 8 + MAX_OVERHEAD)?)
+}
+
 /// Clears `out` and writes `body` to it as a stored block, compressed if that saves at least an eighth.
 /// Returns the compression byte.
 pub fn seal(body: &[u8], compression: Compression, out: &mut Vec<u8>) -> u8 {
@@ -61,7 +72,8 @@ pub fn tag(stored: &[u8]) -> Option<u8> {
 /// the memory of `stored`.
 ///
 /// # Errors
-/// `Corruption` if the block is malformed, `Unsupported` if this build cannot decompress it.
+/// `Corruption` if the block is malformed, `Unsupported` if this build cannot decompress it. `Io` if
+/// there is no memory for the body.
 pub fn body(stored: Slice, at: u64) -> Result<Slice> {
     let (tag, payload_len) = split(&stored, at)?;
     match tag {

@@ -148,7 +148,8 @@ impl ByteSource for Pages {
             .filter(|&end| end <= self.len())
             .ok_or(io::ErrorKind::UnexpectedEof)?;
         // The block cache counts only `len`, so the result must not keep whole pages.
-        let (mut bytes, mut buffer) = (Vec::with_capacity(len), [0; STORED_PAGE]);
+        let (mut bytes, mut buffer) = (Vec::new(), [0; STORED_PAGE]);
+        bytes.try_reserve_exact(len)?;
         while bytes.len() < len {
             let first = (offset + bytes.len() as u64) / PAGE as u64;
             let count = (end.div_ceil(PAGE as u64) - first).min(PAGES_AT_ONCE as u64);

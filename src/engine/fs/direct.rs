@@ -49,7 +49,7 @@ impl ByteSource for Direct {
         let lead = (offset % ALIGNMENT as u64) as usize;
         let (start, needed) = (offset - lead as u64, lead + len);
         let aligned_len = needed.next_multiple_of(ALIGNMENT);
-        let mut buffer = vec![0; aligned_len + ALIGNMENT];
+        let mut buffer = super::zeros(aligned_len + ALIGNMENT)?;
         let padding = buffer.as_ptr().addr().wrapping_neg() % ALIGNMENT;
         let aligned = &mut buffer[padding..padding + aligned_len];
         let mut done = 0;

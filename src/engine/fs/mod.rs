@@ -83,6 +83,14 @@ pub(crate) fn lacks_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// A buffer to read into. A block may be as long as a value, so a lack of memory is an error.
+fn zeros(len: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    bytes.try_reserve_exact(len)?;
+    bytes.resize(len, 0);
+    Ok(bytes)
+}
+
 /// Removes a file. Returns whether it existed.
 pub(crate) fn remove_if_there(env: &dyn Env, path: &Path) -> Result<bool> {
     match env.remove_file(path) {

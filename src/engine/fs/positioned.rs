@@ -57,7 +57,7 @@ impl ByteSource for Positioned {
         // Check this before allocating memory. Otherwise a damaged length could cost more memory than the
         // file has bytes.
         super::within(self.len, offset, len as u64)?;
-        let mut bytes = vec![0; len];
+        let mut bytes = super::zeros(len)?;
         self.fill(offset, &mut bytes)?;
         Ok(Slice::from(bytes))
     }

@@ -6,9 +6,11 @@
 
 use super::MAX_PAYLOAD_LEN;
 use esker_table::Slice;
+use esker_table::TableError;
 use esker_table::codec::Compression;
 use esker_table::codec::varint::{self, Reader};
 use esker_table::layout::stored;
+use std::io;
 
 /// How a packed commit begins. No other commit begins with three zeros: the third would be its sequence
 /// number.
@@ -36,8 +38,9 @@ struct Piece {
 
 impl Packed {
     /// Continues the payload with a long value.
-    pub(crate) fn add_block(&mut self, value: &[u8], compression: Compression) {
+    pub(crate) fn add_block(&mut self, value: &[u8], compression: Compression) -> io::Result<()> {
         let mut block = Vec::new();
+        stored::make_room(value.len(), &mut block)?;
         stored::seal(value, compression, &mut block);
         // The compressor has reserved more than the whole value, and a batch may have many.
         if !self.pieces.is_empty() {
@@ -45,6 +48,7 @@ impl Packed {
         }
         self.pieces.push(Piece { framed: frame(&self.plain, block.len()), block });
         self.plain.clear();
+        Ok(())
     }
 
     /// An upper bound of the payload's length without its header.
@@ -79,27 +83,36 @@ fn frame(plain: &[u8], block_len: usize) -> Vec<u8> {
 
 /// What a payload of the write-ahead log stands for. An index stands for nothing. A malformed payload stays
 /// as it is, and is no batch.
-pub(super) fn unpack(payload: Slice) -> Slice {
-    match payload.first_chunk() {
-        Some(&PACKED) => join(&payload).map_or(payload, Slice::from),
+///
+/// # Errors
+/// `OutOfMemory`.
+pub(super) fn unpack(payload: Slice) -> io::Result<Slice> {
+    Ok(match payload.first_chunk() {
+        Some(&PACKED) => join(&payload)?.map_or(payload, Slice::from),
         Some(&INDEX) => Slice::new(),
         _ => payload,
-    }
+    })
 }
 
-fn join(payload: &Slice) -> Option<Vec<u8>> {
+fn join(payload: &Slice) -> io::Result<Option<Vec<u8>>> {
     let (mut reader, mut whole) = (Reader::new(&payload[PACKED.len()..]), Vec::new());
     while !reader.is_empty() {
-        whole.extend_from_slice(reader.bytes()?);
-        let (len, end) = (reader.bytes()?.len(), payload.len() - reader.rest().len());
-        if len > 0 {
-            whole.extend_from_slice(&stored::body(payload.slice(end - len..end), 0).ok()?);
-        }
+        let (Some(plain), Some(block)) = (reader.bytes(), reader.bytes()) else { return Ok(None) };
+        let end = payload.len() - reader.rest().len();
+        let stored = payload.slice(end - block.len()..end);
+        let value = match if stored.is_empty() { Ok(stored) } else { stored::body(stored, 0) } {
+            Ok(value) => value,
+            Err(TableError::Io(error)) => return Err(error),
+            Err(_) => return Ok(None),
+        };
+        whole.try_reserve(plain.len() + value.len())?;
+        whole.extend_from_slice(plain);
+        whole.extend_from_slice(&value);
         if whole.len() > MAX_PAYLOAD_LEN {
-            return None;
+            return Ok(None);
         }
     }
-    Some(whole)
+    Ok(Some(whole))
 }
 
 #[cfg(all(test, not(loom)))]
@@ -112,7 +125,7 @@ mod tests {
         let mut packed = Packed::default();
         for (value, compression) in &values {
             packed.plain.extend_from_slice(b"key");
-            packed.add_block(value, *compression);
+            packed.add_block(value, *compression).unwrap();
         }
         packed.plain.extend_from_slice(b"rest");
         let mut payload = Vec::new();
@@ -128,8 +141,8 @@ mod tests {
             assert_eq!(stored::body(block, at).unwrap(), value[..]);
         }
         let whole = [&b"headerkey"[..], &values[0].0, b"key", &values[1].0, b"rest"].concat();
-        assert_eq!(unpack(payload.clone()), whole[..]);
+        assert_eq!(unpack(payload.clone()).unwrap(), whole[..]);
         let cut = payload.slice(0..payload.len() - 100);
-        assert_eq!(unpack(cut.clone()), cut);
+        assert_eq!(unpack(cut.clone()).unwrap(), cut);
     }
 }

@@ -260,7 +260,7 @@ impl LogReader {
         let stored = if self.at < self.len { self.record_at(self.at, &mut { u64::MAX })? } else { None };
         let Some(stored) = stored else { return Ok(None) };
         let forged = || self.corruption(self.at, "this record is not what the store has written".to_owned());
-        let record = self.opened(stored).ok_or_else(forged)?;
+        let record = self.opened(stored)?.ok_or_else(forged)?;
         self.at = record.end;
         Ok(Some(record))
     }
@@ -313,14 +313,17 @@ impl LogReader {
     }
 
     /// Decrypts and unpacks a stored record. `None` if it is not authentic.
-    pub(super) fn opened(&self, stored: Record) -> Option<Record> {
+    pub(super) fn opened(&self, stored: Record) -> Result<Option<Record>> {
         let payload = match &self.header {
-            Some(Decoded { cipher: Some(cipher), .. }) => decrypted(cipher, &stored)?,
-            None if self.needs_header => return None,
-            _ => stored.payload,
+            Some(Decoded { cipher: Some(cipher), .. }) => decrypted(cipher, &stored),
+            None if self.needs_header => None,
+            _ => Some(stored.payload),
         };
-        let payload = if self.expect.kind == LogKind::Wal { super::packed::unpack(payload) } else { payload };
-        Some(Record { payload, ..stored })
+        let Some(mut payload) = payload else { return Ok(None) };
+        if self.expect.kind == LogKind::Wal {
+            payload = super::packed::unpack(payload).map_err(|error| Error::io(&self.path, "read", error))?;
+        }
+        Ok(Some(Record { payload, ..stored }))
     }
 
     /// Classifies the rest of the file as a clean end, a torn tail or corruption. Called when there is no

@@ -60,7 +60,7 @@ impl Salvage {
     pub(crate) fn next(&mut self) -> Result<Option<Record>> {
         while let Some(stored) = self.next_stored()? {
             let (offset, bytes) = (stored.offset, stored.end - stored.offset);
-            match (self.reader.opened(stored), self.damage.last_mut()) {
+            match (self.reader.opened(stored)?, self.damage.last_mut()) {
                 (Some(record), _) => return Ok(Some(record)),
                 (None, Some(last)) if last.offset + last.bytes == offset => last.bytes += bytes,
                 (None, _) => self.damage.push(Damage { offset, bytes }),

@@ -79,7 +79,8 @@ impl Packing {
             op.encode_without_value(&mut payload.plain);
             let mut rest = op.value;
             if let Some(value) = long_value(&op) {
-                payload.add_block(value, compression);
+                // Without memory for it, the commit goes to the log as it is.
+                payload.add_block(value, compression).ok()?;
                 positions.push(position);
                 rest = &op.value[value.len()..];
             }
