@@ -137,3 +137,43 @@ fn nested_range_deletes_take_memory_by_their_number_alone() {
     assert_eq!(db.range(..).count(), 2);
     assert_eq!(db.range(..).rev().count(), 2);
 }
+
+/// The table is many times as large as the budget, and is damaged or removed.
+#[test]
+#[cfg(unix)]
+fn scrubbing_and_verifying_stay_within_the_budget_whatever_they_find() {
+    use std::os::unix::fs::FileExt;
+    const BUDGET: usize = 4 << 20;
+    let _alone = COUNTING.lock().unwrap();
+    for (format, is_removed) in [("block", false), ("block", true), ("plain", false), ("plain", true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = KeyspaceOptions::new().format(esker::ByLevel::all(format.to_owned()));
+        let builder = Db::builder().keyspace_defaults(options).background_threads(1);
+        let db = builder.clone().memory_budget(512 << 20).open(dir.path()).unwrap();
+        let mut random = esker::random::Random::new(1);
+        (0..20_000).for_each(|i| db.put(key(i), random.bytes(1000)).unwrap());
+        db.close().unwrap();
+        let files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
+        let tables = files.filter(|path| path.extension().is_some_and(|kind| kind == "sst"));
+        let table = tables.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+        assert!(table.metadata().unwrap().len() > 3 * BUDGET as u64);
+
+        let db = builder.memory_budget(BUDGET).pause_compaction("default").open(dir.path()).unwrap();
+        assert!(db.verify().unwrap().is_intact());
+        if is_removed {
+            std::fs::remove_file(&table).unwrap();
+        } else {
+            let file = std::fs::File::options().write(true).open(&table).unwrap();
+            file.write_all_at(b"damage", 3 * BUDGET as u64).and_then(|()| file.sync_all()).unwrap();
+        }
+        let peak = held(|| {
+            db.scrub_now().unwrap();
+            while db.scrub_stats().is_requested {
+                std::thread::sleep(std::time::Duration::from_millis(5));
+            }
+            assert_eq!(db.verify().unwrap().is_intact(), is_removed);
+        });
+        println!("{format}, removed: {is_removed}: {peak} bytes");
+        assert!(peak < BUDGET, "{format}, removed: {is_removed}: {peak} bytes");
+    }
+}

@@ -1,5 +1,5 @@
-//! Replaces a damaged table by its intact entries: if none is lost, or once the program has accepted the loss
-//! by calling `give_up_unreadable`.
+//! Replaces a damaged table by its intact entries, once the program has accepted the loss of the others by
+//! calling `give_up_unreadable`.
 
 use super::new_tables::{job_context, replace_tables};
 use super::run::run_pick;
@@ -17,35 +17,9 @@ use std::sync::Arc;
 /// Replaces a table by a new one with its intact entries. Returns `false` if that must be tried again later.
 /// The caller must have claimed the keyspace.
 pub(super) fn replace_damaged(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
-    replace(core, keyspace, number, &|table| salvage_of(core, keyspace, table))
-}
-
-/// Replaces a table that is damaged on the device, if all of it can still be read: the page cache may have
-/// it, or the device may succeed at a second attempt. Returns whether the table is gone.
-pub(super) fn rescue(core: &Core, keyspace: &Arc<KeyspaceState>, table: Arc<FileMeta>) -> Result<bool> {
-    let whole = |table: &Arc<FileMeta>| {
-        // An attached table may be too large for memory, and the count of its entries may be unknown.
-        let read = || Salvaged::of(&core.store.env, &core.store.dir, core.store.keys(), table, &core.formats);
-        table.own.then(read)?.ok().filter(|salvaged| salvaged.is_whole)
-    };
-    // The claim holds up all compactions, so it is not taken for a hopeless table.
-    if whole(&table).is_none() {
-        return Ok(false);
-    }
-    let number = table.number;
-    drop(table);
-    let _claim = keyspace.claims.claim_all();
-    core.store.health.check_writable()?;
-    Ok(keyspace.is_dropped() || replace(core, keyspace, number, &whole)?)
-}
-
-/// Reads the entries that replace a table. Returns `None` if the table must stay for now.
-type Salvage<'a> = &'a dyn Fn(&Arc<FileMeta>) -> Option<Salvaged>;
-
-fn replace(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64, salvage: Salvage<'_>) -> Result<bool> {
     let replace =
         if keyspace.version().values.contains_key(&number) { move_out_of } else { replace_by_salvaged };
-    let is_replaced = replace(core, keyspace, number, salvage)?;
+    let is_replaced = replace(core, keyspace, number)?;
     if is_replaced {
         keyspace.unreadable.remove(number);
     }
@@ -72,15 +46,10 @@ fn salvage_of(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> O
 
 /// Rewrites the tables that point into the value table `number`, without the entries whose values are
 /// damaged. Returns `false` if that must be tried again later.
-fn move_out_of(
-    core: &Core,
-    keyspace: &Arc<KeyspaceState>,
-    number: u64,
-    salvage: Salvage<'_>,
-) -> Result<bool> {
+fn move_out_of(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
     let (mut given_up, version) = (BTreeMap::new(), keyspace.version());
     let Some(values) = version.values.get(&number) else { return Ok(true) };
-    let Some(salvaged) = salvage(&values.meta) else { return Ok(false) };
+    let Some(salvaged) = salvage_of(core, keyspace, &values.meta) else { return Ok(false) };
     given_up.insert(number, salvaged.entries);
     // A compaction may read values of the other damaged tables too. Their own attempts are not spent here.
     for (&other, values) in &version.values {
@@ -112,17 +81,12 @@ fn move_out_of(
 }
 
 /// Replaces a table by a new one with the intact entries. Returns `false` if that must be tried again later.
-fn replace_by_salvaged(
-    core: &Core,
-    keyspace: &Arc<KeyspaceState>,
-    number: u64,
-    salvage: Salvage<'_>,
-) -> Result<bool> {
+fn replace_by_salvaged(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
     let version = keyspace.version();
     // The table may have been dropped since, for example because a range delete covers it.
     let Some((level, run, table)) = version.find(number) else { return Ok(true) };
     let context = job_context(core, keyspace, None);
-    let Some(salvaged) = salvage(table) else { return Ok(false) };
+    let Some(salvaged) = salvage_of(core, keyspace, table) else { return Ok(false) };
     let write = || {
         let mut outputs = Outputs::new(&context, level, Some(run), Splitter::never(), salvaged.tombstones)?
             .for_entries_that(|| table.half_expired_at.is_some())?

@@ -63,7 +63,7 @@ pub(super) fn run_pick(
     let done = compaction::run(&context, &pick.choice);
     let at_once = keyspace.work.compacting.fetch_sub(1, Ordering::Relaxed);
     let done = match done {
-        Err(error) if leave_out_unreadable(core, keyspace, &pick.choice, &error) => return Err(error),
+        Err(error) if leave_out_unreadable(core, keyspace, pick, &error) => return Err(error),
         done => core.note_failure(done)?,
     };
     if let Some(what) = done.warning {
@@ -105,7 +105,10 @@ pub(super) fn run_pick(
     let is_only_for_scans = pick.reason == Reason::Seeks && pick.choice.bytes_out_of_l0() == 0;
     if report.bytes_read > 0
         && !is_only_for_scans
-        && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::OldKey | Reason::ExpiredEntries)
+        && !matches!(
+            pick.reason,
+            Reason::Manual | Reason::Outdated | Reason::OldKey | Reason::Rescue | Reason::ExpiredEntries
+        )
     {
         // Compactions that run side by side share their time.
         keyspace.backlog.note_compaction(pick.choice.bytes_out_of_l0(), took / at_once as u32);
@@ -221,9 +224,11 @@ fn count(core: &Core, report: &Report, tables: usize) {
 }
 
 /// If a compaction failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves
-/// the table out of further compactions. So also for any attached table that cannot be read: nothing may have
-/// read it before, and it says nothing about the health of the disk. Returns whether it left a table out.
-fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, choice: &Choice, error: &Error) -> bool {
+/// the table out of further compactions. So also after a rescue, and for any attached table that cannot be
+/// read: nothing may have read it before, and it says nothing about the health of the disk. Returns whether
+/// it left a table out.
+fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, pick: &Pick, error: &Error) -> bool {
+    let choice = &pick.choice;
     let is_at = |number: u64, path: Option<&Path>| Some(&*core.caches.tables.path(number)) == path;
     let unread =
         if let Error::Unsupported { path, .. } = error { Some(&**path) } else { error.damaged_table() };
@@ -231,7 +236,7 @@ fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, choice: &Choice, 
     let mut read = choice.tables().flat_map(|table| table.pointers.tables().chain([table.number]));
     let damaged = read
         .find(|&number| is_at(number, error.damaged_table()))
-        .filter(|_| keyspace.options().keep_unreadable);
+        .filter(|_| keyspace.options().keep_unreadable || pick.reason == Reason::Rescue);
     let Some(number) = damaged.or(attached.map(|table| table.number)) else { return false };
     keyspace.unreadable.add(number, error);
     core.store.events.report(error);

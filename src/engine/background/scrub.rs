@@ -3,7 +3,7 @@
 //! The table is opened anew and without the block cache, so its footer, index and filter are read too.
 
 use super::new_tables::forget_removed_tables;
-use super::replace_damaged::rescue;
+use super::rescue::rescue;
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs::is_of_damage;
@@ -117,12 +117,26 @@ fn live_tables(core: &Core) -> Vec<Listed> {
 fn scrub_table(core: &Core, table: &Target, requests: u64) -> Result<()> {
     match verify(core, table, requests) {
         // It has failed before, so it is written anew while that is possible.
-        Ok(()) if table.keyspace.unreadable.has(table.number) => _ = is_rescued(core, table),
-        Ok(()) => {}
-        Err(error) if spares_file(&error) => return Err(error),
+        Ok(()) if table.keyspace.unreadable.has(table.number) => is_rescued(core, table).map(drop),
+        Ok(()) => Ok(()),
+        Err(error) if spares_file(&error) => Err(error),
         Err(damage) => note_damage(core, table, &damage),
     }
-    Ok(())
+}
+
+/// Writes the tables and the MANIFEST anew that somebody has removed, as far as the store still has them.
+/// Reads no other table.
+pub(crate) fn save_removed_files(core: &Core) -> Result<()> {
+    for table in live_tables(core).iter().filter_map(|table| Target::of(core, table)) {
+        let opened = table.listed.upgrade().map(|meta| core.caches.tables.open_direct(&meta).map(drop));
+        if let Some(Err(loss @ Error::MissingFile { .. })) = opened {
+            note_damage(core, &table, &loss)?;
+        }
+    }
+    match core.store.versions.verify() {
+        Err(Error::MissingFile { .. }) => scrub_manifest(core),
+        _ => Ok(()),
+    }
 }
 
 /// Reads a table from the device. Fails with `Closed` if it has left the table before the end.
@@ -142,9 +156,12 @@ fn verify(core: &Core, table: &Target, requests: u64) -> Result<()> {
     if file.is_abandoned() { Err(Error::Closed) } else { verdict }
 }
 
-/// A failure to write is reported, and the table then counts as damaged.
-fn is_rescued(core: &Core, table: &Target) -> bool {
-    table.meta().is_none_or(|meta| rescue(core, &table.keyspace, meta).unwrap_or(false))
+/// Fails only if another attempt may succeed. That must come soon, while memory still has the table.
+fn is_rescued(core: &Core, table: &Target) -> Result<bool> {
+    match table.meta().map_or(Ok(true), |meta| rescue(core, &table.keyspace, meta)) {
+        Err(error) if !error.is_shortage() && !matches!(error, Error::Busy { .. }) => Ok(false),
+        rescued => rescued,
+    }
 }
 
 /// Whether an error says nothing about the file, such as one for too many open files.
@@ -155,10 +172,11 @@ fn spares_file(error: &Error) -> bool {
     }
 }
 
-fn note_damage(core: &Core, table: &Target, damage: &Error) {
+fn note_damage(core: &Core, table: &Target, damage: &Error) -> Result<()> {
     let Target { keyspace, number, .. } = table;
     let is_known = keyspace.unreadable.has(*number);
-    let is_mended = is_rescued(core, table);
+    let rescued = is_rescued(core, table);
+    let is_mended = matches!(rescued, Ok(true));
     if let Some(meta) = table.meta() {
         meta.guard.mark_damaged();
         keyspace.unreadable.add(*number, damage);
@@ -169,6 +187,7 @@ fn note_damage(core: &Core, table: &Target, damage: &Error) {
     if is_mended || !is_known {
         report(core, core.caches.tables.path(*number), damage, is_mended);
     }
+    rescued.map(drop)
 }
 
 fn report(core: &Core, path: PathBuf, damage: &Error, is_mended: bool) {

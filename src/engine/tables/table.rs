@@ -163,6 +163,12 @@ impl Table {
         self.reader.raw_block_at(user_key, trailer).map_err(|e| self.fail(e))
     }
 
+    /// Verifies the table as this reader has it, which says nothing about the file: the reader may have parts
+    /// of it in memory, and outlasts its removal.
+    pub(crate) fn verify_as_open(&self) -> Result<()> {
+        self.reader.verify().map_err(|e| self.fail(e))
+    }
+
     /// Translates a position for the format's cursor, which does not know the corrected bounds and sequence
     /// number.
     #[inline]

@@ -2,6 +2,7 @@
 
 use super::checkpoint::KeepLog;
 use crate::api::Db;
+use crate::background;
 use crate::error::{Error, Result};
 use crate::key_file;
 use crate::manifest::{DataFile, FileMeta};
@@ -80,7 +81,8 @@ impl fmt::Display for VerifyReport {
 /// # Check a store
 impl Db {
     /// Reads and checks everything that the store needs: every byte that a live table uses, the MANIFEST, and
-    /// the log. Syncs the log first if the store accepts writes.
+    /// the log. If the store accepts writes, this first syncs the log, and writes files anew that somebody
+    /// has removed but that the store can still read.
     ///
     /// # Errors
     /// `Closed`. `Io` if something could not be read or the log could not be synced. Damage is not an error
@@ -93,6 +95,9 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn verify(&self) -> Result<VerifyReport> {
+        if self.core().store.health.check_writable().is_ok() {
+            background::save_removed_files(self.core())?;
+        }
         verify(self.core(), |_| true)
     }
 }

@@ -2,8 +2,8 @@
 
 use super::STORE;
 use esker::random::Random;
-use esker::testing::{Fault, Op, SimEnv};
-use esker::{Background, Builder, ByLevel, Db, Event, KeyspaceOptions, TableIo};
+use esker::testing::{CrashMode, Fault, Op, SimEnv};
+use esker::{Background, Builder, ByLevel, Db, Env, Event, KeyspaceOptions, TableIo};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -153,6 +153,42 @@ fn a_file_is_written_anew_if_nothing_is_lost() {
         assert_eq!((db.scrub_stats().mended_files, files(&env, &table)), (2, vec![]));
         assert_eq!(pairs(&builder(&env.kill()).open(STORE).unwrap()), before);
     }
+}
+
+#[test]
+fn a_file_that_was_removed_under_the_store_is_written_anew() {
+    let verify = |db: &Db| assert!(db.verify().unwrap().is_intact());
+    let savers: [&dyn Fn(&Db); 2] = [&scrub, &verify];
+    let kinds = [(100, TableIo::Mmap), (100, TableIo::Pread), (LONG, TableIo::Mmap)];
+    for (save, (value_len, table_io)) in savers.into_iter().flat_map(|save| kinds.map(|kind| (save, kind))) {
+        let env = SimEnv::new();
+        let db = builder(&env).table_io(table_io).open(STORE).unwrap();
+        add_table(&db, value_len);
+        let pairs = |db: &Db| db.range(..).map(|pair| pair.unwrap().1.to_vec()).collect::<Vec<_>>();
+        let (before, tables) = (pairs(&db), files(&env, ".sst"));
+        tables.iter().for_each(|(path, _)| env.remove_file(path.as_ref()).unwrap());
+        save(&db);
+        assert_eq!((db.stats().unreadable_tables, db.scrub_stats().is_requested), (0, false));
+        assert!(db.scrub_stats().mended_files > 0);
+        assert_eq!(pairs(&builder(&env.power_loss(CrashMode::LoseAll)).open(STORE).unwrap()), before);
+    }
+}
+
+#[test]
+fn a_rescue_that_meets_a_shortage_is_repeated_before_the_pass_ends() {
+    let env = SimEnv::new();
+    let db = builder(&env).open(STORE).unwrap();
+    add_table(&db, 100);
+    db.get(0u32.to_be_bytes()).unwrap();
+    env.remove_file(files(&env, ".sst")[0].0.as_ref()).unwrap();
+    env.fail_from(env.calls(), Fault::NoInodes);
+    scrub(&db);
+    assert_eq!((db.stats().unreadable_tables, db.scrub_stats().is_requested), (1, true));
+    env.clear_faults();
+    env.advance(60 * SECOND);
+    step(&db);
+    assert_eq!((db.stats().unreadable_tables, db.scrub_stats().is_requested), (0, false));
+    assert_eq!(builder(&env.kill()).open(STORE).unwrap().range(..).count(), KEYS as usize);
 }
 
 #[test]

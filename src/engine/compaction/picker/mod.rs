@@ -223,6 +223,8 @@ pub(crate) enum Reason {
     Outdated,
     /// A table is not encrypted with the current key.
     OldKey,
+    /// The file of a table is damaged or gone, but the store can still read all of it.
+    Rescue,
     /// Many small tables lie side by side.
     SmallTables,
     /// The disk is nearly full.
@@ -248,6 +250,7 @@ impl Reason {
             Reason::ValueGc => "long values that were overwritten or deleted",
             Reason::Outdated => "a table without current collected data",
             Reason::OldKey => "a table with an old key",
+            Reason::Rescue => "a table that only memory has intact",
             Reason::SmallTables => "many small tables",
             Reason::FullDisk => "dead space on a full disk",
             Reason::Manual => "asked for",
