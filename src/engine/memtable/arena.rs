@@ -2,7 +2,7 @@
 //!
 //! The arena is one anonymous memory map. The operating system zeroes each page on its first use. The global
 //! allocator might have to zero all memory up front, and an empty memtable would then take as much memory as
-//! a full one.
+//! a full one. Only a tiny arena lies on the heap, so that there is one even if the system refuses every map.
 //!
 //! A *node* holds one entry. A *block* is a part of the tree that indexes the nodes. Blocks and nodes are
 //! allocated from the front of their areas, and freed only with the whole arena. Nodes are addressed in units
@@ -169,13 +169,48 @@ mod native {
     use memmap2::{MmapMut, MmapOptions};
     #[cfg(windows)]
     use reserved::{Area, Reserved as MmapMut};
-    use std::alloc::{Layout, handle_alloc_error};
+    use std::io;
+
+    /// An arena of at most this many bytes is tiny. Windows commits an arena's pages, so it has none.
+    const TINY: usize = if cfg!(windows) { 0 } else { 16 << 10 };
+
+    /// Owns zeroed memory.
+    enum Memory {
+        Mapped(MmapMut),
+        Heap(Vec<u8>),
+    }
+
+    impl Memory {
+        /// A map reserves no swap space, because a large part of it is usually never touched.
+        fn new(bytes: usize) -> io::Result<Memory> {
+            if bytes <= TINY {
+                return Ok(Memory::Heap(vec![0; bytes]));
+            }
+            #[cfg(windows)]
+            let map = MmapMut::new(bytes);
+            #[cfg(all(miri, not(windows)))]
+            let map = MmapOptions::new().len(bytes).map_anon();
+            #[cfg(not(any(miri, windows)))]
+            let map = MmapOptions::new().len(bytes).no_reserve_swap().map_anon();
+            map.map(Memory::Mapped)
+        }
+
+        fn start(&mut self) -> NonNull<u8> {
+            match self {
+                #[cfg(windows)]
+                Memory::Mapped(map) => map.start(),
+                #[cfg(not(windows))]
+                Memory::Mapped(map) => NonNull::from(&mut map[..]).cast(),
+                Memory::Heap(bytes) => NonNull::from(&mut bytes[..]).cast(),
+            }
+        }
+    }
 
     /// See the head of this file.
     pub(crate) struct Arena {
         /// Owns the memory. All accesses go through the pointers below, except when the memory is freed.
         #[cfg_attr(not(unix), expect(dead_code))]
-        map: MmapMut,
+        memory: Memory,
         blocks: NonNull<Words>,
         block_limit: usize,
         filter: NonNull<AtomicU64>,
@@ -233,11 +268,12 @@ mod native {
         /// and frees its pages, no other thread can map or unmap anything. Writers map parts of the log all
         /// the time, so one large unmap would block them until all pages are freed.
         fn drop(&mut self) {
-            let all_but_the_last = self.map.len().saturating_sub(PIECE);
+            let Memory::Mapped(map) = &self.memory else { return };
+            let all_but_the_last = map.len().saturating_sub(PIECE);
             for start in (0..all_but_the_last).step_by(PIECE) {
                 // SAFETY: nothing refers to the memory any more.
                 let given_back =
-                    unsafe { self.map.unchecked_advise_range(UncheckedAdvice::DontNeed, start, PIECE) };
+                    unsafe { map.unchecked_advise_range(UncheckedAdvice::DontNeed, start, PIECE) };
                 // If the system refuses, the memory is freed with the map.
                 if given_back.is_err() {
                     return;
@@ -254,17 +290,14 @@ mod native {
     impl Arena {
         /// Creates an arena for `capacity` bytes of nodes (at most 16 GiB), `blocks` blocks and
         /// `filter_words` words of the filter.
-        pub(crate) fn new(capacity: usize, blocks: usize, filter_words: usize) -> Arena {
+        ///
+        /// # Errors
+        /// The system has refused the map.
+        pub(crate) fn new(capacity: usize, blocks: usize, filter_words: usize) -> io::Result<Arena> {
             let limits = Limits::new(capacity, blocks, filter_words);
             let Limits { units: unit_limit, blocks: block_limit, filter_words } = limits;
-            let bytes = limits.bytes();
-            let Ok(mut map) = Arena::map(bytes) else {
-                handle_alloc_error(Layout::from_size_align(bytes, UNIT).unwrap_or(Layout::new::<Words>()));
-            };
-            #[cfg(not(windows))]
-            let base = NonNull::from(&mut map[..]).cast::<u8>();
-            #[cfg(windows)]
-            let base = map.start();
+            let mut memory = Memory::new(limits.bytes())?;
+            let base = memory.start();
             // SAFETY: the aligned start and the blocks, words and units after it all lie in the map. The
             // filter's words are aligned, because a block's size is a multiple of its alignment. So are the
             // units.
@@ -276,8 +309,8 @@ mod native {
             let used = Apart(AtomicU64::new(1));
             #[cfg(windows)]
             Area::new(filter, filter_words).commit(filter_words);
-            Arena {
-                map,
+            Ok(Arena {
+                memory,
                 blocks,
                 block_limit,
                 filter,
@@ -289,26 +322,7 @@ mod native {
                 block_area: Area::new(blocks, block_limit),
                 #[cfg(windows)]
                 unit_area: Area::new(units, unit_limit),
-            }
-        }
-
-        /// Checks whether the system has enough address space for an arena of this size.
-        ///
-        /// # Errors
-        /// The error of the operating system.
-        pub(crate) fn try_map(capacity: usize, blocks: usize, filter_words: usize) -> std::io::Result<()> {
-            Arena::map(Limits::new(capacity, blocks, filter_words).bytes()).map(drop)
-        }
-
-        /// Maps zeroed memory. Reserves no swap space for it, because a large part of it is usually never
-        /// touched.
-        fn map(bytes: usize) -> std::io::Result<MmapMut> {
-            #[cfg(windows)]
-            return MmapMut::new(bytes);
-            #[cfg(all(miri, not(windows)))]
-            return MmapOptions::new().len(bytes).map_anon();
-            #[cfg(not(any(miri, windows)))]
-            MmapOptions::new().len(bytes).no_reserve_swap().map_anon()
+            })
         }
 
         /// Asks for pages of 2 MiB from now on, where the system has them. They save most page faults, and
@@ -316,7 +330,9 @@ mod native {
         #[cold]
         pub(crate) fn prefer_huge_pages(&self) {
             #[cfg(target_os = "linux")]
-            let _ = self.map.advise(memmap2::Advice::HugePage);
+            if let Memory::Mapped(map) = &self.memory {
+                let _ = map.advise(memmap2::Advice::HugePage);
+            }
         }
 
         /// The bytes allocated to nodes.
@@ -622,14 +638,14 @@ mod modelled {
     unsafe impl Sync for Arena {}
 
     impl Arena {
-        pub(crate) fn new(_capacity: usize, _blocks: usize, _filter_words: usize) -> Arena {
+        pub(crate) fn new(_capacity: usize, _blocks: usize, _filter_words: usize) -> std::io::Result<Arena> {
             let node = |_| (AtomicU32::new(0), UnsafeCell::new(Body::default()));
-            Arena {
+            Ok(Arena {
                 nodes: (0..NODES).map(node).collect(),
                 blocks: (0..BLOCKS).map(|_| Words::default()).collect(),
                 filter: AtomicU64::new(0),
                 used: AtomicU64::new(1),
-            }
+            })
         }
 
         pub(crate) fn prefer_huge_pages(&self) {}

@@ -157,7 +157,7 @@ mod tests {
     }
 
     fn filter(capacity: usize) -> Filter {
-        Filter::new(Arc::new(Arena::new(capacity, 1, words_for(capacity))))
+        Filter::new(Arc::new(Arena::new(capacity, 1, words_for(capacity)).unwrap()))
     }
 
     #[test]
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn parts_follow_each_other_and_are_all_the_words() {
         for words in [1, 2, 511, 512, 4607, 4608, 5000, 37_375, 37_376, 8 << 20] {
-            let filter = Filter::new(Arc::new(Arena::new(0, 1, words)));
+            let filter = Filter::new(Arc::new(Arena::new(0, 1, words).unwrap()));
             let mut end = 0;
             for part in filter.parts.iter().take_while(|part| part.len > 0) {
                 assert_eq!(part.start, end);

@@ -109,9 +109,20 @@ struct WriteCounters {
 impl Memtable {
     /// Creates an empty memtable. The sum of the [`entry_bound`]s of its entries may be at most `capacity`.
     /// The operating system provides memory as the memtable fills.
+    ///
+    /// If the system refuses the map, the memtable has no capacity at all. So a seal never fails, and its
+    /// flush can give memory back. The next write finds the memtable full, and gets the error.
     pub(crate) fn new(capacity: usize) -> Memtable {
+        Memtable::try_new(capacity).or_else(|_| Memtable::try_new(0)).expect("a tiny arena needs no map")
+    }
+
+    /// Like [`new`](Memtable::new), for a caller that needs the capacity.
+    ///
+    /// # Errors
+    /// The system has refused the map.
+    pub(crate) fn try_new(capacity: usize) -> std::io::Result<Memtable> {
         let capacity = capacity.min(MAX_CAPACITY);
-        let arena = Arena::new(capacity, tree::blocks_for(capacity), bloom::words_for(capacity));
+        let arena = Arena::new(capacity, tree::blocks_for(capacity), bloom::words_for(capacity))?;
         let arena = Arc::new(arena);
         let (tree, filter) = (EntryTree::new(arena.clone()), Filter::new(arena.clone()));
         let range_deletes = RangeDeletes::new(arena.clone());
@@ -122,7 +133,7 @@ impl Memtable {
             deletes: AtomicU64::new(0),
             expiring: AtomicU64::new(0),
         });
-        Memtable {
+        Ok(Memtable {
             arena,
             lenders: Stripes::default(),
             tree,
@@ -136,17 +147,7 @@ impl Memtable {
             gaps_link: OnceLock::new(),
             has_expiring: AtomicBool::new(false),
             deletes_passed: 0.into(),
-        }
-    }
-
-    /// Checks whether the system has address space for a memtable of this capacity.
-    ///
-    /// # Errors
-    /// The error of the operating system.
-    #[cfg(not(loom))]
-    pub(crate) fn try_capacity(capacity: usize) -> std::io::Result<()> {
-        let capacity = capacity.min(MAX_CAPACITY);
-        Arena::try_map(capacity, tree::blocks_for(capacity), bloom::words_for(capacity))
+        })
     }
 
     /// Reserves space for entries whose [`entry_bound`]s sum up to `bound`. The caller inserts the entries or

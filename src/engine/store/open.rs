@@ -179,7 +179,7 @@ fn assemble(
     let (id, metrics) = (NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed), Arc::new(Metrics::default()));
     let caches = caches(&settings, dir, &set.keys, id, &registry, &metrics);
     let mut recovered = Recovered::new(&settings);
-    recovered.take_keyspaces(&settings, &registry, &set, &caches.tables)?;
+    recovered.take_keyspaces(dir, &settings, &registry, &set, &caches.tables)?;
     let replay = recovered.replay(env, dir, &settings, &set)?;
     let mut report = recovery_report(loaded.as_ref(), &replay);
     report.repaired = set.with_state(|state| state.repaired);

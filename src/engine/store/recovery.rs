@@ -22,6 +22,7 @@ use crate::write::committer::Committer;
 use crate::write::limits::WriteLimits;
 use esker_table::{SeqNo, Slice, Trailer};
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -143,6 +144,7 @@ impl Recovered {
     /// the caller must install its version.
     pub(super) fn take_keyspaces(
         &mut self,
+        dir: &Path,
         settings: &Settings,
         registry: &FormatRegistry,
         set: &VersionSet,
@@ -154,7 +156,9 @@ impl Recovered {
         self.keyspaces.retain(|id, _| state.keyspaces.contains_key(id));
         for (&id, keyspace) in &state.keyspaces {
             if let Some(known) = self.keyspaces.get_mut(&id) {
-                known.follow(keyspace, state.oldest_wal, &self.limits);
+                known
+                    .follow(keyspace, state.oldest_wal, &self.limits)
+                    .map_err(|error| Error::io(dir, "make a memtable for", error))?;
                 continue;
             }
             let (record, options) = recorded::reopen(settings, registry, &keyspace.record, &defaults)?;
@@ -192,8 +196,7 @@ impl Recovered {
             wal::list(env, dir)?.into_iter().filter(|&number| number >= known.oldest).collect();
         let earlier = std::mem::take(&mut self.progress);
         let mut take = |segment, offset, payload: &[u8]| {
-            self.apply(segment, payload)
-                .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))?;
+            self.apply(dir, (segment, offset), payload)?;
             self.budget.as_mut().map_or(Ok(()), |budget| budget.check(self.bytes))
         };
         let replay = wal::replay_after(
@@ -232,14 +235,19 @@ impl Recovered {
     }
 
     /// Inserts one commit into the memtables.
-    fn apply(&mut self, segment: u64, payload: &[u8]) -> Result<(), String> {
-        let (first, ops) =
-            decode_payload(payload).ok_or("a record's checksum is right, but it is no batch")?;
+    fn apply(&mut self, dir: &Path, (segment, offset): wal::LogPlace, payload: &[u8]) -> Result<()> {
+        let path = || FileName::Wal(segment).path(dir);
+        let damaged = |what: &str| Error::corruption(&path(), offset, what);
+        let (first, ops) = decode_payload(payload)
+            .ok_or_else(|| damaged("a record's checksum is right, but it is no batch"))?;
         let last = first + u64::from(ops.count()).saturating_sub(1);
         let (millis, _) = split_time(payload);
         for (op, seqno) in ops.iter().zip(first..) {
             if op.keyspace >= self.next_keyspace {
-                return Err(format!("a record names keyspace {}, which never existed", op.keyspace));
+                return Err(damaged(&format!(
+                    "a record names keyspace {}, which never existed",
+                    op.keyspace
+                )));
             }
             let Some(keyspace) = self.keyspaces.get_mut(&op.keyspace) else { continue };
             if seqno <= keyspace.flushed_seqno {
@@ -253,7 +261,8 @@ impl Recovered {
                 keyspace.state.ttl_buckets.note_write(seqno, false, || millis);
                 (self.needs_mark, self.has_times) = (true, true);
             }
-            self.bytes += keyspace.insert(segment, op.key, op.trailer(seqno), op.value, &self.limits);
+            let inserted = keyspace.insert(segment, op.key, op.trailer(seqno), op.value, &self.limits);
+            self.bytes += inserted.map_err(|error| Error::io(&path(), "make a memtable for", error))?;
         }
         self.last_seqno = self.last_seqno.max(last);
         Ok(())
@@ -314,20 +323,27 @@ impl RecoveredKeyspace {
     /// Takes what the writer has `recorded` since. After a flush, the entries that are in no table move to a
     /// new state, because older reads still use the memtables. Their records are in `oldest_segment` or
     /// later.
-    fn follow(&mut self, recorded: &RecordedKeyspace, oldest_segment: u64, limits: &WriteLimits) {
+    fn follow(
+        &mut self,
+        recorded: &RecordedKeyspace,
+        oldest_segment: u64,
+        limits: &WriteLimits,
+    ) -> io::Result<()> {
         if recorded.ages != self.ages {
             self.state.ttl_buckets.take_recorded(&recorded.ages);
             self.ages = recorded.ages.clone();
         }
         if recorded.flushed_seqno == self.flushed_seqno {
-            return;
+            return Ok(());
         }
         let unflushed = entries_after(&self.state.read_state(), recorded.flushed_seqno);
         let mem = Arc::new(Memtable::new(limits.memtable_capacity(0)));
-        *self = RecoveredKeyspace::new(self.state.successor(mem, recorded.version.clone()), recorded);
+        let mut next = RecoveredKeyspace::new(self.state.successor(mem, recorded.version.clone()), recorded);
         for (key, trailer, value) in unflushed {
-            self.insert(oldest_segment, &key, trailer, &value, limits);
+            next.insert(oldest_segment, &key, trailer, &value, limits)?;
         }
+        *self = next;
+        Ok(())
     }
 
     /// Returns the memory that the entry takes.
@@ -338,12 +354,12 @@ impl RecoveredKeyspace {
         trailer: Trailer,
         value: &[u8],
         limits: &WriteLimits,
-    ) -> usize {
+    ) -> io::Result<usize> {
         metrics::step();
         let bound = entry_bound(key.len(), value.len());
         let mut mem = self.state.memtable();
         if mem.bytes_used() >= limits.memtable_bytes || !mem.try_reserve(bound) {
-            let fresh = Arc::new(Memtable::new(limits.memtable_capacity(0).max(bound * 2)));
+            let fresh = Arc::new(Memtable::try_new(limits.memtable_capacity(0).max(bound * 2))?);
             let sealed = Sealed {
                 bytes: mem.bytes_used(),
                 seqno: mem.max_seqno(),
@@ -362,7 +378,7 @@ impl RecoveredKeyspace {
         mem.release(bound);
         let bytes = key.len() + value.len() + ENTRY_BYTES;
         self.bytes += bytes;
-        bytes
+        Ok(bytes)
     }
 }
 

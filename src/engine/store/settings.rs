@@ -142,7 +142,7 @@ impl Settings {
             return Err(Error::invalid("memory_budget", what));
         }
         #[cfg(not(loom))]
-        if let Err(e) = Memtable::try_capacity(self.limits().memtable_capacity(0)) {
+        if let Err(e) = Memtable::try_new(self.limits().memtable_capacity(0)) {
             let what = format!("the system does not give {} bytes ({e}); give less", self.memory_budget);
             return Err(Error::invalid("memory_budget", what));
         }

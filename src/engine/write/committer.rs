@@ -315,7 +315,7 @@ impl Committer {
                     state.log.mark(|| self.store.versions.new_file_number());
                     state.log.has_times = true;
                 }
-                Err(NotReady::Full(id, bound)) => self.seal_locked(state, id, bound),
+                Err(NotReady::Full(id, bound)) => self.make_room(state, id, bound)?,
                 Err(NotReady::Unmarked) => state.log.mark(|| self.store.versions.new_file_number()),
             }
         }

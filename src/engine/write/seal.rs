@@ -6,7 +6,7 @@
 
 use super::commit_state::{ActiveMemtable, CommitState};
 use super::committer::Committer;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::keyspaces::Sealed;
 use crate::manifest::KeyspaceId;
 use crate::memtable::Memtable;
@@ -31,7 +31,7 @@ impl Committer {
     pub(super) fn seal_largest(&self, state: &mut CommitState) {
         if let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.bytes) {
             largest.keyspace.activity.note_seal(true);
-            self.seal_locked(state, id, 0);
+            self.seal_locked(state, id);
         }
     }
 
@@ -44,12 +44,26 @@ impl Committer {
         }
     }
 
-    /// Replaces a keyspace's active memtable by a new one with space for at least `room` bytes.
-    pub(super) fn seal_locked(&self, state: &mut CommitState, id: KeyspaceId, room: usize) {
+    /// Replaces a keyspace's active memtable by a new one with space for a write of `room` bytes.
+    ///
+    /// # Errors
+    /// A shortage, if the system refuses the new memtable. Nothing has changed then.
+    pub(super) fn make_room(&self, state: &mut CommitState, id: KeyspaceId, room: usize) -> Result<()> {
+        let fresh = Memtable::try_new(self.limits.memtable_capacity(room))
+            .map_err(|error| Error::io(&self.store.dir, "make a memtable for", error))?;
+        self.replace_memtable(state, id, fresh);
+        Ok(())
+    }
+
+    fn seal_locked(&self, state: &mut CommitState, id: KeyspaceId) {
+        self.replace_memtable(state, id, Memtable::new(self.limits.memtable_capacity(0)));
+    }
+
+    fn replace_memtable(&self, state: &mut CommitState, id: KeyspaceId, fresh: Memtable) {
         self.plan_packing(state, id);
         let (seqno, lsn) = (state.next_seqno - 1, state.log.appended);
         let Some(active) = state.active.get_mut(&id) else { return };
-        let fresh = Arc::new(Memtable::new(self.limits.memtable_capacity(room)));
+        let fresh = Arc::new(fresh);
         let mem = std::mem::replace(&mut active.mem, fresh.clone());
         let sealed = Sealed {
             mem,
@@ -113,7 +127,7 @@ impl Committer {
     pub(crate) fn seal(&self, id: KeyspaceId) {
         let mut state = lock(&self.state);
         if state.active.get(&id).is_some_and(|active| active.bytes > 0) {
-            self.seal_locked(&mut state, id, 0);
+            self.seal_locked(&mut state, id);
         }
     }
 
@@ -133,7 +147,7 @@ impl Committer {
         let idle: Vec<KeyspaceId> =
             state.active.values().filter(is_idle).map(|active| active.keyspace.id).collect();
         for id in idle {
-            self.seal_locked(&mut state, id, 0);
+            self.seal_locked(&mut state, id);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Shortages under the limits of a real process.
 
-use esker::Db;
+use esker::random::Random;
+use esker::{ByLevel, Db, KeyspaceOptions, TableIo};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -55,4 +56,51 @@ fn write_through(resource: Resource, most: impl FnOnce() -> u64) {
 #[test]
 fn a_store_outlasts_a_process_without_descriptors() {
     in_own_process(|| write_through(Resource::Nofile, || 0));
+}
+
+/// The limit of addresses that leaves the process so many `more` bytes.
+fn addresses_and(more: u64) -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let size = status.lines().find_map(|line| line.strip_prefix("VmSize:")?.strip_suffix("kB")).unwrap();
+    (size.trim().parse::<u64>().unwrap() << 10) + more
+}
+
+/// There is room for the buffers of a flush, but for no memtable.
+#[test]
+fn a_store_outlasts_a_process_without_room_for_a_memtable() {
+    in_own_process(|| write_through(Resource::As, || addresses_and(4 << 20)));
+}
+
+/// Each step finds room for ever more copies of the value, until it succeeds.
+#[test]
+fn a_lack_of_room_for_a_long_value_is_an_error() {
+    const LEN: usize = 8 << 20;
+    const MANY_HALVES: u64 = 200;
+    let with_growing_room = |step: &dyn Fn() -> esker::Result<()>| {
+        let attempt = |halves: u64| with_limit(Resource::As, addresses_and(halves * LEN as u64 / 2), step);
+        let failures = (1..MANY_HALVES).map_while(|halves| attempt(halves).err());
+        let count = failures.inspect(|error| assert!(error.is_shortage(), "{error}")).count();
+        assert!(count + 1 < MANY_HALVES as usize, "no room is enough");
+        count
+    };
+    in_own_process(|| {
+        let values = [vec![7; LEN], Random::new(1).bytes(LEN)];
+        // Only `dict` keeps long values in value tables.
+        let formats = ["dict", "block", "plain"];
+        for (value, format) in values.iter().flat_map(|value| formats.map(|format| (value, format))) {
+            let dir = tempfile::tempdir().unwrap();
+            let options = KeyspaceOptions::new().format(ByLevel::all(format.to_owned()));
+            let builder = Db::builder().memory_budget(64 << 20).keyspace_defaults(options);
+            let db = builder.table_io(TableIo::Pread).open(dir.path()).unwrap();
+            for key in ["a", "b"] {
+                with_growing_room(&|| db.put(key, value));
+                with_growing_room(&|| db.flush());
+            }
+            let get = || db.get("a").map(|found| assert!(found.unwrap() == value[..]));
+            assert!((1..8).contains(&with_growing_room(&get)), "{format}");
+            with_growing_room(&|| db.compact(..));
+            assert_eq!((db.stats().read_only, db.stats().sealed_bytes), (None, 0));
+            assert!(db.verify().unwrap().is_intact());
+        }
+    });
 }
