@@ -8,7 +8,6 @@ use crate::settings::{AMPLE_TABLES, Workers};
 use crate::tally::count;
 use esker::Keyspace;
 use esker::stats::KeyspaceStats;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// A pool that holds a closed store for this long never lets go.
@@ -16,9 +15,6 @@ const POOL_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The most bytes that a table needs beside its entries.
 pub(super) const TABLE_OVERHEAD: u64 = 2048;
-
-/// See [`World::check_cost`].
-const AMPLIFICATION: u64 = 64;
 
 /// The descriptors that a store may hold beside those of its tables, feeds and log.
 const OWN_DESCRIPTORS: u64 = 4;
@@ -176,20 +172,6 @@ impl World {
             "the log takes {in_log} bytes at rest, not {most} at most"
         );
         self.check_files()
-    }
-
-    /// Compactions write a bounded multiple of the user's bytes. A case flushes and compacts at will, with
-    /// tiny tables, and each flush may bring a compaction of everything. The suite `recovery` has the tight
-    /// bounds.
-    pub(super) fn check_cost(&self) -> Check {
-        let [flushes, written] =
-            [&self.watch.flushes, &self.watch.compacted_bytes].map(|count| count.load(Relaxed));
-        let user = self.user_bytes + flushes * TABLE_OVERHEAD;
-        ensure!(
-            written <= (AMPLIFICATION + flushes) * (user + TABLE_OVERHEAD),
-            "compactions write {written} bytes for {user}, in {flushes} flushes"
-        );
-        Ok(())
     }
 
     /// After a full compaction without snapshots, there must be one entry for each key and nothing else.

@@ -31,6 +31,7 @@ impl World {
             // Its feeds may still need plain segments, which it will refuse.
             self.reader.iter_mut().for_each(|reader| reader.feeds.clear());
         }
+        self.pay_for_request();
         let after = ok("retire_keys", call!(Db::retire_keys(self.db()?)))?;
         // A thread may have begun a flush with the old key.
         let is_alone = self.store.workers == Workers::Stepped;

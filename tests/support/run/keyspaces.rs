@@ -56,6 +56,10 @@ pub(super) struct Open {
     pub(super) is_in_doubt: bool,
     /// The name of its last renaming, which may have failed.
     pub(super) new_name: Option<Rc<str>>,
+    /// All names that it may have had.
+    pub(super) names: Vec<Rc<str>>,
+    /// What joins have freed in earlier keyspaces of its first name.
+    pub(super) freed_by_namesakes: u64,
 }
 
 impl Open {
@@ -129,6 +133,8 @@ impl World {
             is_repaired: false,
             is_in_doubt: true,
             new_name: None,
+            names: vec![NAMES[keyspace].into()],
+            freed_by_namesakes: self.watch.freed_in(&[NAMES[keyspace].into()]),
         };
         open.prepare_for(choice);
         self.open[keyspace].insert(open)
@@ -219,7 +225,10 @@ impl World {
             return refused!(db.rename_keyspace(&from, &to), Error::Invalid { .. });
         }
         self.reader.iter_mut().for_each(|reader| reader.feeds.clear());
-        self.open[keyspace].iter_mut().for_each(|open| open.new_name = Some(to.clone()));
+        if let Some(open) = &mut self.open[keyspace] {
+            open.new_name = Some(to.clone());
+            open.names.push(to.clone());
+        }
         ok("rename_keyspace", call!(Db::rename_keyspace(&db, &from, &to)))?;
         self.history.synced();
         self.history.rename(keyspace, &to);

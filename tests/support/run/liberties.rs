@@ -2,6 +2,7 @@
 
 use super::World;
 use super::bounds::{TABLE_OVERHEAD, table_bytes};
+use super::cost::Cost;
 use super::halt::{Check, ok};
 use super::keyspaces::Open;
 use crate::data::{KEYSPACES, Span};
@@ -19,8 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(super) struct Watch {
     jobs: AtomicU64,
     stalls: AtomicU64,
-    pub(super) flushes: AtomicU64,
-    pub(super) compacted_bytes: AtomicU64,
+    pub(super) cost: Mutex<Cost>,
     joins: Mutex<Joins>,
 }
 
@@ -29,8 +29,9 @@ pub(super) struct Watch {
 struct Joins {
     /// The input bytes of the running join of each keyspace.
     running: BTreeMap<String, u64>,
-    /// The bytes that they have freed. A running join counts with all its input.
-    freed: u64,
+    /// The bytes that they have freed, by the name that the keyspace had. A running join counts with all its
+    /// input.
+    freed: BTreeMap<String, u64>,
 }
 
 impl Joins {
@@ -40,10 +41,14 @@ impl Joins {
                 keyspace, output_level: 0, bytes, reason: "many small tables", ..
             } => {
                 self.running.insert(keyspace.clone(), *bytes);
-                self.freed += bytes;
+                *self.freed.entry(keyspace.clone()).or_default() += bytes;
             }
             Event::CompactionEnd { keyspace, bytes, .. } => {
-                self.freed -= self.running.remove(keyspace).map_or(0, |input| input.min(*bytes));
+                if let (Some(input), Some(freed)) =
+                    (self.running.remove(keyspace), self.freed.get_mut(keyspace))
+                {
+                    *freed -= input.min(*bytes);
+                }
             }
             _ => {}
         }
@@ -53,13 +58,7 @@ impl Joins {
 impl EventListener for Watch {
     fn on_event(&self, event: &Event) {
         self.joins.lock().expect("no listener panics").follow(event);
-        match event {
-            Event::FlushEnd { .. } => _ = self.flushes.fetch_add(1, Ordering::Relaxed),
-            Event::CompactionEnd { bytes, .. } => {
-                _ = self.compacted_bytes.fetch_add(*bytes, Ordering::Relaxed)
-            }
-            _ => {}
-        }
+        self.cost.lock().expect("no listener panics").follow(event);
         let count = match event {
             Event::FlushEnd { .. } | Event::CompactionEnd { .. } => &self.jobs,
             Event::Stalled { .. } => &self.stalls,
@@ -70,6 +69,12 @@ impl EventListener for Watch {
 }
 
 impl Watch {
+    /// The bytes that joins have freed in the keyspace of these names.
+    pub(super) fn freed_in(&self, names: &[Rc<str>]) -> u64 {
+        let joins = self.joins.lock().expect("no listener panics");
+        names.iter().filter_map(|name| joins.freed.get(&**name)).sum()
+    }
+
     /// The number of flushes and compactions, and the number of stalls.
     pub(super) fn counts(&self) -> (u64, u64) {
         (self.jobs.load(Ordering::Relaxed), self.stalls.load(Ordering::Relaxed))
@@ -90,7 +95,8 @@ impl Open {
         let Some(limit) = self.least_limit else { return Ok(self.liberties) };
         // An entry that is too large to go is written anew, after older ones have gone.
         let saved = if self.is_recoded { self.largest_entry } else { 0 };
-        let bytes = table_bytes(handle)? + watch.joins.lock().expect("no listener panics").freed;
+        let bytes =
+            table_bytes(handle)? + watch.freed_in(&self.names).saturating_sub(self.freed_by_namesakes);
         let is_used = bytes + saved + TABLE_OVERHEAD >= limit / 4 * 3;
         Ok(Liberties { evicts: is_used || self.shrinks, ..self.liberties })
     }

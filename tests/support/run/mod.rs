@@ -5,6 +5,7 @@ mod check;
 mod commits;
 mod continuous;
 mod copies;
+mod cost;
 mod failures;
 mod feeds;
 mod halt;

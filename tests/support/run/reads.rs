@@ -119,6 +119,7 @@ impl World {
         const NEIGHBOURS: usize = 20;
         let Some(target) = self.target(at) else { return Ok(()) };
         let first = target.map.keys().find(|key| key.starts_with(&prefix.0));
+        self.pay_for_request();
         for _ in 0..SCANS {
             let found = target.handle.with(target.options.clone()).prefix(prefix).keys().next();
             let found = ok("prefix", found.transpose())?;

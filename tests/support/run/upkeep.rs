@@ -18,11 +18,14 @@ const MANY_STEPS: usize = 5000;
 impl World {
     pub(super) fn flush(&mut self, which: Option<usize>) -> Check {
         let Some(keyspace) = which else {
+            let mut handles = (0..self.open.len()).filter_map(|keyspace| self.handle(keyspace));
+            handles.try_for_each(|handle| self.pay_for_flush(handle))?;
             ok("flush", call!(Db::flush(self.db()?)))?;
             self.history.all_flushed();
             return Ok(());
         };
         let Some(handle) = self.handle(keyspace) else { return Ok(()) };
+        self.pay_for_flush(handle)?;
         ok("flush", call!(Keyspace::flush(handle)))?;
         self.history.flushed(keyspace);
         Ok(())
@@ -30,6 +33,7 @@ impl World {
 
     pub(super) fn compact(&mut self, keyspace: usize, span: &Span) -> Check {
         let Some(handle) = self.handle(keyspace) else { return Ok(()) };
+        self.pay_for_request();
         if self.store.switches & 1 == 0 {
             if self.store.switches & 2 == 2 {
                 let mut is_first = true;
@@ -60,6 +64,7 @@ impl World {
     }
 
     pub(super) fn compact_all(&mut self) -> Check {
+        self.pay_for_request();
         ok("compact_all", call!(Db::compact_all(self.db()?)))?;
         self.history.all_flushed();
         self.look()?;
