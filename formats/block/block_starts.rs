@@ -12,8 +12,10 @@
 //!
 //! Each side depends on one position only. The search collects the right sides, and looks up the left ones.
 
+use esker_table::Result;
 use esker_table::codec::compression::{TAG_LZ4, TAG_NONE, TAG_ZSTD};
 use esker_table::layout::stored::FRAME;
+use esker_table::layout::window::Window;
 
 /// After damage, the search looks for the end of a block within this many bytes.
 pub(crate) const SEARCH_LIMIT: usize = 64 << 10;
@@ -69,41 +71,38 @@ fn product(mut first: u32, second: u32) -> u32 {
 
 /// The offsets of a file at which a block may start. They include those of all intact blocks of up to
 /// [`SEARCH_LIMIT`] bytes.
-pub(crate) struct BlockStarts<'a> {
-    file: &'a [u8],
+#[derive(Default)]
+pub(crate) struct BlockStarts {
     /// The search has come this far.
     searched: usize,
     /// The offsets in the last part that was searched, ascending.
     found: std::vec::IntoIter<usize>,
 }
 
-impl BlockStarts<'_> {
-    pub(crate) fn new(file: &[u8]) -> BlockStarts<'_> {
-        BlockStarts { file, searched: 0, found: Vec::new().into_iter() }
-    }
-
+impl BlockStarts {
     /// The first offset after `at`, or else the length of the file. `at` must not lie before the last result.
-    pub(crate) fn after(&mut self, at: usize) -> usize {
+    pub(crate) fn after(&mut self, file: &mut Window<'_>, at: usize) -> Result<usize> {
         loop {
             if let Some(start) = self.found.find(|&start| start > at) {
-                return start;
+                return Ok(start);
             }
             let from = self.searched.max(at + 1);
-            if from >= self.file.len() {
-                return self.file.len();
+            if from >= file.file_len() {
+                return Ok(file.file_len());
             }
-            self.found = self.search(from).into_iter();
+            let bytes = file.get(from, 2 * SEARCH_LIMIT + FRAME - 1)?;
+            self.found = BlockStarts::search(&bytes, from).into_iter();
             self.searched = from + SEARCH_LIMIT;
         }
     }
 
-    /// Returns the offsets within [`SEARCH_LIMIT`] bytes from `from`.
-    fn search(&self, from: usize) -> Vec<usize> {
+    /// Returns the offsets within [`SEARCH_LIMIT`] bytes from `from`, where `bytes` begin.
+    fn search(bytes: &[u8], from: usize) -> Vec<usize> {
         let mut starts = Vec::new();
         let mut ends = Vec::new();
         let mut crc = 0;
         let mut power = ONE;
-        for (at, frame) in (from..).zip(self.file[from..].windows(FRAME).take(2 * SEARCH_LIMIT)) {
+        for (at, frame) in (from..).zip(bytes.windows(FRAME)) {
             if starts.len() < SEARCH_LIMIT {
                 starts.push((product(!crc, power), at));
             }

@@ -11,8 +11,8 @@ use crate::dict::has_rows;
 use crate::handle::Handle;
 use esker_table::layout::gap;
 use esker_table::layout::stored::{self, FRAME};
-use esker_table::{BlockSource, EachEntry, Kind, Result, Slice, Trailer};
-use std::ops::Range;
+use esker_table::layout::window::Window;
+use esker_table::{BlockSource, EachEntry, Kind, Result, Slice, TableError, Trailer};
 
 /// At the start of the file and after an intact block, the search looks for the end of the next block within
 /// this many bytes. No data block is longer.
@@ -23,20 +23,19 @@ const BUDGET: (u64, u64) = (64, 1 << 30);
 
 /// Calls `each` for every entry of every intact data block.
 pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<()> {
-    let len = source.len();
-    let whole = usize::try_from(len).unwrap_or(usize::MAX);
-    let file = source.read(0, whole)?;
-    let mut budget = len.saturating_mul(BUDGET.0).saturating_add(BUDGET.1);
+    let file = &mut Window::new(source);
+    let mut budget = source.len().saturating_mul(BUDGET.0).saturating_add(BUDGET.1);
     let (mut at, mut limit) = (0, EXPECTED_LIMIT);
-    let mut starts = BlockStarts::new(&file);
-    while at + FRAME < file.len() && budget > 0 {
-        match stored_len(&file[at..], limit, &mut budget) {
-            Some(len) if entries(&file, at..at + len, each) => {
-                at += len + gap_len(&file[at + len..], at + len);
+    let mut starts = BlockStarts::default();
+    while at + FRAME < file.file_len() && budget > 0 {
+        match stored_len(file, at, limit, &mut budget)? {
+            Some(len) if entries(source, file.get(at, len)?, at as u64, each)? => {
+                at += len;
+                at += gap_len(&file.get(at, gap::after(at as u64))?, at);
                 limit = EXPECTED_LIMIT;
             }
             _ => {
-                at = starts.after(at);
+                at = starts.after(file, at)?;
                 limit = SEARCH_LIMIT;
             }
         }
@@ -53,28 +52,36 @@ fn gap_len(bytes: &[u8], at: usize) -> usize {
     if zeros == len { len } else { 0 }
 }
 
-/// The length of the stored block at the beginning of `bytes`, if there is one.
-fn stored_len(bytes: &[u8], limit: usize, budget: &mut u64) -> Option<usize> {
+/// The length of the stored block at the offset `at`, if there is one.
+fn stored_len(file: &mut Window<'_>, at: usize, limit: usize, budget: &mut u64) -> Result<Option<usize>> {
+    let limit = limit.min(file.file_len() - at);
     let mut crc = !0u32;
-    for (i, &byte) in bytes.iter().enumerate().take(limit) {
-        crc = crc_with(crc, byte);
-        if is_tag(byte) {
-            let stored = bytes[i + 1..].first_chunk().map(|end| u32::from_le_bytes(*end));
-            if stored.is_none_or(|stored| stored == !crc) {
-                *budget = budget.saturating_sub(i as u64 + 1);
-                return stored.map(|_| i + FRAME);
+    for done in (0..limit).step_by(SEARCH_LIMIT) {
+        let bytes = file.get(at + done, SEARCH_LIMIT + FRAME)?;
+        for (i, &byte) in bytes.iter().enumerate().take(SEARCH_LIMIT.min(limit - done)) {
+            crc = crc_with(crc, byte);
+            if is_tag(byte) {
+                let stored = bytes[i + 1..].first_chunk().map(|end| u32::from_le_bytes(*end));
+                if stored.is_none_or(|stored| stored == !crc) {
+                    *budget = budget.saturating_sub((done + i) as u64 + 1);
+                    return Ok(stored.map(|_| done + i + FRAME));
+                }
             }
         }
     }
-    *budget = budget.saturating_sub(limit.min(bytes.len()) as u64);
-    None
+    *budget = budget.saturating_sub(limit as u64);
+    Ok(None)
 }
 
-/// Calls `each` for every entry of the block at `range`, if it is a data block. Returns whether `range` holds
-/// a valid block of any kind.
-fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool {
-    let at = range.start as u64;
-    let Ok(body) = stored::body(file.slice(range), at) else { return false };
+/// Calls `each` for every entry of the `block` at the offset `at`, if it is a data block. Returns whether it
+/// is a valid block of any kind.
+fn entries(source: &BlockSource, block: Slice, at: u64, each: &mut EachEntry<'_>) -> Result<bool> {
+    let body = match stored::body(block, at) {
+        Ok(body) => body,
+        // There was no memory for it.
+        Err(error @ TableError::Io(_)) => return Err(error),
+        Err(_) => return Ok(false),
+    };
     let mut found = Vec::new();
     let keep = |key: &[u8], trailer, value: &[u8]| {
         found.push((key.to_vec(), trailer, value.to_vec()));
@@ -82,14 +89,15 @@ fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool 
     };
     if DataBlock::parse(&body, at).and_then(|block| block.each(keep)).is_err() {
         // An intact block that is not a data block, for example the properties.
-        return true;
+        return Ok(true);
     }
     let is_entry = |trailer: Trailer| trailer.kind().is_some_and(Kind::is_in_tables);
-    if (has_rows(&body) || !is_index(&found, file)) && found.iter().all(|(_, trailer, _)| is_entry(*trailer))
+    if (has_rows(&body) || !is_index(&found, source))
+        && found.iter().all(|(_, trailer, _)| is_entry(*trailer))
     {
         found.iter().for_each(|(key, trailer, value)| each(key, *trailer, value));
     }
-    true
+    Ok(true)
 }
 
 /// Returns whether the entries `found` come from an index block. Index blocks have the same layout as data
@@ -99,12 +107,12 @@ fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool 
 /// But a separator between two versions of one key has a real trailer, and an index partition may hold only
 /// such separators. So a block also counts as an index if its handles ascend and at least one points to an
 /// intact block.
-fn is_index(found: &[(Vec<u8>, Trailer, Vec<u8>)], file: &Slice) -> bool {
+fn is_index(found: &[(Vec<u8>, Trailer, Vec<u8>)], source: &BlockSource) -> bool {
     let handles: Option<Vec<Handle>> = found.iter().map(|(_, _, value)| Handle::decode(value)).collect();
     let is_block = |handle: &Handle| {
-        let range = usize::try_from(handle.offset).ok().zip(usize::try_from(handle.end()).ok());
-        let stored = range.and_then(|(start, end)| file.get(start..end));
-        stored.is_some_and(|stored| stored::check(stored, handle.offset).is_ok())
+        let len = usize::try_from(handle.end() - handle.offset).ok().filter(|&len| len <= EXPECTED_LIMIT);
+        let stored = len.and_then(|len| source.read(handle.offset, len).ok());
+        stored.is_some_and(|stored| stored::check(&stored, handle.offset).is_ok())
     };
     handles.is_some_and(|handles| {
         found.iter().any(|(_, trailer, _)| *trailer == Trailer::FIRST)

@@ -16,62 +16,95 @@ use crate::{expected, sections};
 use esker_table::codec::checksum::crc32c;
 use esker_table::layout::lines::{LINE, PAGE as LINES_PAGE, PAGE_LINES, paged_len};
 use esker_table::layout::tail::Tail;
-use esker_table::{BlockSource, EachEntry, Kind, Result, TableError};
+use esker_table::layout::window::Window;
+use esker_table::{BlockSource, EachEntry, Kind, Result, Slice, TableError};
 use std::ops::Range;
 
 /// The search for the checksums tries pages from about this many places, because the first ones may be
 /// damaged too.
 const SAMPLES: usize = 16;
 
+/// The lengths and the trailer of an entry take no more bytes.
+const MAX_HEADER: usize = 32;
+
 /// Calls `each` for every entry in intact pages. After a damaged page, skips entries up to the start of the
 /// next group.
 pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<()> {
-    let len = source.len();
-    let file = source.read(0, usize::try_from(len).unwrap_or(usize::MAX))?;
-    let Some(layout) = Layout::of(source, &file)? else { return Ok(()) };
-    let data = &file[..layout.data_len];
-    let mut groups = layout.groups.iter().copied();
+    let Some(layout) = Layout::of(source)? else { return Ok(()) };
+    let mut groups = groups_in(source, layout.index.clone())?.into_iter();
+    let mut data = Data {
+        layout,
+        file: Window::new(source),
+        sums: Window::new(source),
+        start: 0,
+        intact: Slice::default(),
+    };
     let mut next = Some(0);
     while let Some(mut at) = next {
-        while let Some(entry) = whole_entry(data, at, &layout.intact) {
-            each(entry.key(data), entry.trailer, entry.value_bytes(data));
-            at = entry.end;
+        while let Some((entry, bytes)) = data.whole_entry(at)? {
+            each(entry.key(&bytes), entry.trailer, entry.value_bytes(&bytes));
+            at += entry.end;
         }
         next = groups.find(|&group| group > at);
     }
     Ok(())
 }
 
-/// The entry at `at`, if it is well-formed and all its pages are intact.
-fn whole_entry(data: &[u8], at: usize, intact: &[bool]) -> Option<EntryLayout> {
-    let is_intact =
-        |from: usize, to: usize| (from / PAGE..to.div_ceil(PAGE)).all(|page| intact.get(page) == Some(&true));
-    // Check the first page before decoding the header. The header may extend into the next page, which is
-    // checked below.
-    if !is_intact(at, at + 1) {
-        return None;
+/// Reads the entries, and verifies their pages as it reads them.
+struct Data<'a> {
+    layout: Layout,
+    file: Window<'a>,
+    sums: Window<'a>,
+    /// The offset of `intact`.
+    start: usize,
+    /// The pages that were verified last.
+    intact: Slice,
+}
+
+impl Data<'_> {
+    /// The entry at `at` and the bytes that it begins, if it is well-formed and all its pages are intact.
+    fn whole_entry(&mut self, at: usize) -> Result<Option<(EntryLayout, Slice)>> {
+        let Some(entry) = EntryLayout::decode(&self.intact_part(at, MAX_HEADER)?, 0) else { return Ok(None) };
+        let bytes = self.intact_part(at, entry.end)?;
+        let is_kind = !matches!(entry.trailer.kind(), None | Some(Kind::RangeDelete));
+        Ok((is_kind && entry.end <= bytes.len()).then_some((entry, bytes)))
     }
-    let entry = EntryLayout::decode(data, at)?;
-    let fits = entry.end <= data.len();
-    let is_kind = !matches!(entry.trailer.kind(), None | Some(Kind::RangeDelete));
-    (fits && is_kind && is_intact(at, entry.value_end())).then_some(entry)
+
+    /// The `len` bytes at `at`, or those before the first damaged page or the end of the data.
+    fn intact_part(&mut self, at: usize, len: usize) -> Result<Slice> {
+        if at < self.start || at + len > self.start + self.intact.len() {
+            self.start = at / PAGE * PAGE;
+            let end = (at + len).next_multiple_of(PAGE).min(self.layout.data_len);
+            let bytes = self.file.get(self.start, end.saturating_sub(self.start))?;
+            let mut verified = 0;
+            for (number, page) in (at / PAGE..).zip(bytes.chunks(PAGE)) {
+                if sum_in(&mut self.sums, self.layout.sums, number)? != Some(crc32c(page)) {
+                    break;
+                }
+                verified += page.len();
+            }
+            self.intact = bytes.slice(..verified);
+        }
+        let [from, to] = [at, at + len].map(|offset| (offset - self.start).min(self.intact.len()));
+        Ok(self.intact.slice(from..to))
+    }
 }
 
 /// What is known about a damaged file.
 struct Layout {
     data_len: usize,
-    /// For each page of the data: whether its checksum exists and is right.
-    intact: Vec<bool>,
-    /// The offsets of the groups in the intact parts of the index, ascending.
-    groups: Vec<usize>,
+    /// The offset of the checksums.
+    sums: usize,
+    /// The ordered index is somewhere in here.
+    index: Range<usize>,
 }
 
 impl Layout {
-    fn of(source: &BlockSource, file: &[u8]) -> Result<Option<Layout>> {
+    fn of(source: &BlockSource) -> Result<Option<Layout>> {
         let tail = match Tail::read(source, &expected()) {
             Ok(tail) => tail,
             Err(TableError::Io(error)) => return Err(TableError::Io(error)),
-            Err(_) => return Ok(Layout::searched(file)),
+            Err(_) => return Layout::searched(&mut Window::new(source)),
         };
         let section = |kind| {
             let section = tail.sections.get(kind)?;
@@ -80,80 +113,86 @@ impl Layout {
         let (Some(data), Some(sums)) = (section(sections::DATA), section(sections::CHECKSUMS)) else {
             return Ok(None);
         };
-        if data.start != 0 || data.end > file.len() {
+        if data.start != 0 || data.end as u64 > source.len() {
             return Ok(None);
         }
-        let index = section(sections::INDEX).unwrap_or_default();
-        Ok(Some(Layout::new(file, data.end, sums.start, index)))
+        let index =
+            section(sections::INDEX).filter(|index| index.end as u64 <= source.len()).unwrap_or_default();
+        Ok(Some(Layout { data_len: data.end, sums: sums.start, index }))
     }
 
     /// Reconstructs the layout of a file whose footer or section table is lost, by searching for the page
     /// checksums.
-    fn searched(file: &[u8]) -> Option<Layout> {
-        let pages = file.len().div_ceil(PAGE);
-        let sums =
-            (0..pages).step_by(LINE_SUMS.max(pages / SAMPLES)).find_map(|first| find_sums(file, first))?;
+    fn searched(file: &mut Window<'_>) -> Result<Option<Layout>> {
+        let pages = file.file_len().div_ceil(PAGE);
+        let mut firsts = (0..pages).step_by(LINE_SUMS.max(pages / SAMPLES));
+        let Some(sums) = firsts.find_map(|first| find_sums(file, first).transpose()).transpose()? else {
+            return Ok(None);
+        };
         // If the last page is damaged, its length is unknown and does not matter.
-        let data_len = end_of_data(file, sums, LINES_PAGE).unwrap_or(sums / PAGE * PAGE);
+        let data_len = end_of_data(file, sums, LINES_PAGE)?.unwrap_or(sums / PAGE * PAGE);
         let lines = sums.div_ceil(PAGE).div_ceil(LINE_SUMS);
         let behind = sums.saturating_add(paged_len(lines as u64) as usize);
-        Some(Layout::new(file, data_len, sums, behind.min(file.len())..file.len()))
-    }
-
-    /// The layout of a file with `data_len` bytes of data, the checksums at `sums`, and the ordered index
-    /// somewhere in `index`.
-    fn new(file: &[u8], data_len: usize, sums: usize, index: Range<usize>) -> Layout {
-        let pages = file[..data_len].chunks(PAGE).enumerate();
-        let intact = pages.map(|(page, bytes)| sum_in(file, sums, page) == Some(crc32c(bytes))).collect();
-        Layout { data_len, intact, groups: groups_in(file.get(index).unwrap_or(&[])) }
+        Ok(Some(Layout { data_len, sums, index: behind..file.file_len() }))
     }
 }
 
 /// Returns the offset of the checksums, if the pages from `first` on are intact enough to tell it.
-fn find_sums(file: &[u8], first: usize) -> Option<usize> {
-    let sample: Vec<u32> = file.chunks_exact(PAGE).skip(first).take(LINE_SUMS).map(crc32c).collect();
-    (first * PAGE + LINE..file.len()).step_by(LINE).find(|&at| {
+fn find_sums(file: &mut Window<'_>, first: usize) -> Result<Option<usize>> {
+    let sample: Vec<u32> = file.get(first * PAGE, LINE_SUMS * PAGE)?.chunks_exact(PAGE).map(crc32c).collect();
+    for at in (first * PAGE + LINE..file.file_len()).step_by(LINE) {
         // At least half of the pages must match. A single match may be chance, and some of the pages may be
         // damaged.
         let whole = sample.len().min(at / PAGE - first);
-        let right = (0..whole).filter(|&page| sum_in(file, at, first + page) == Some(sample[page])).count();
+        let mut right = 0;
+        for (page, &sum) in (first..).zip(&sample[..whole]) {
+            right += usize::from(sum_in(file, at, page)? == Some(sum));
+        }
         // In a small table, a match of the last, partial page is enough. That page may be the only one.
         let is_short = at <= LINE_SUMS * PAGE;
-        (right > 0 && 2 * right >= whole) || (is_short && end_of_data(file, at, LINE).is_some())
-    })
+        if (right > 0 && 2 * right >= whole) || (is_short && end_of_data(file, at, LINE)?.is_some()) {
+            return Ok(Some(at));
+        }
+    }
+    Ok(None)
 }
 
 /// Reads the stored checksum of data page `page`, from the checksum section at offset `sums`. The section
 /// itself need not be verified: if a stored checksum matches its page, both are intact.
-fn sum_in(file: &[u8], sums: usize, page: usize) -> Option<u32> {
+fn sum_in(file: &mut Window<'_>, sums: usize, page: usize) -> Result<Option<u32>> {
     let line = page / LINE_SUMS;
     let at = sums + line / PAGE_LINES * LINES_PAGE + line % PAGE_LINES * LINE + page % LINE_SUMS * 4;
-    file.get(at..)?.first_chunk().map(|bytes| u32::from_le_bytes(*bytes))
+    Ok(file.get(at, size_of::<u32>())?.first_chunk().map(|bytes| u32::from_le_bytes(*bytes)))
 }
 
 /// Returns the end offset of the data, given that the checksums begin at `sums`. Fewer than `padding` zeros
 /// lie between the two. So this function tries each possible end until the last page matches its checksum.
 /// Returns `None` if the last page is damaged.
-fn end_of_data(file: &[u8], sums: usize, padding: usize) -> Option<usize> {
+fn end_of_data(file: &mut Window<'_>, sums: usize, padding: usize) -> Result<Option<usize>> {
     let ends = sums.saturating_sub(padding) / UNIT + 1..=sums / UNIT;
-    ends.rev().map(|units| units * UNIT).find(|&end| {
+    for end in ends.rev().map(|units| units * UNIT) {
         let page = (end - 1) / PAGE;
-        sum_in(file, sums, page) == Some(crc32c(&file[page * PAGE..end]))
-    })
+        let sum = crc32c(&file.get(page * PAGE, end - page * PAGE)?);
+        if sum_in(file, sums, page)? == Some(sum) {
+            return Ok(Some(end));
+        }
+    }
+    Ok(None)
 }
 
-/// Finds the intact leaves of the ordered index in `bytes`, and returns the data offsets of their groups in
-/// ascending order. `bytes` must start at a 64-byte line boundary.
-fn groups_in(bytes: &[u8]) -> Vec<usize> {
-    let (mut lines, _) = bytes.as_chunks::<LINE>();
+/// Finds the intact leaves of the ordered index in a part of the file, and returns the data offsets of their
+/// groups in ascending order. `part` must start at a 64-byte line boundary.
+fn groups_in(source: &BlockSource, mut part: Range<usize>) -> Result<Vec<usize>> {
+    let mut file = Window::new(source);
     let mut groups = Vec::new();
-    while !lines.is_empty() {
-        let page = page_of_lines(lines).unwrap_or(&[]);
+    while !part.is_empty() {
+        let bytes = file.get(part.start, part.len().min((PAGE_LINES + 1) * LINE))?;
+        let page = page_of_lines(bytes.as_chunks().0).unwrap_or(&[]);
         groups.extend(page.iter().filter_map(locations_in).flatten().map(|at| at as usize * UNIT));
-        lines = &lines[page.len() + 1..];
+        part.start += (page.len() + 1) * LINE;
     }
     groups.sort_unstable();
-    groups
+    Ok(groups)
 }
 
 /// Returns the lines of the first page in `lines`, if that page is intact. A page ends at the first line that

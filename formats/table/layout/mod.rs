@@ -22,6 +22,7 @@
 //! | [`gap`] | zeros between blocks, so that blocks begin at page boundaries |
 //! | [`position`] | where a cursor stands |
 //! | [`cuts`] | keys that divide a table into parts of similar size |
+//! | [`window`] | reading a damaged file in pieces |
 //!
 #![doc = include_str!("FORMAT.md")]
 
@@ -36,3 +37,4 @@ pub mod sections;
 pub mod stored;
 pub mod tail;
 pub mod tombstones;
+pub mod window;
