@@ -38,7 +38,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("formats/table/codec", "checksum error lz4 varint < zstandard < compression"),
     (
         "formats/table/layout",
-        "cuts position stored < lines sections < gap output tail < readahead tombstones < \
+        "cuts position stored window < lines sections < gap output tail < readahead tombstones < \
          entries",
     ),
     (
@@ -94,7 +94,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/manifest",
         "ages pointers < file_meta < data_file edit run_tables value_table < encoding version < stamp state < \
-         inventory limits replayed < log < bypassed < set",
+         inventory limits replayed < bypassed log < set",
     ),
     (
         "src/engine/memtable",
@@ -111,12 +111,12 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     ("src/engine/record", "header packed < reader text < salvage writer"),
     ("src/engine/retention", "epochs frontier < ledger"),
-    ("src/engine/salvage", "entries < candidate"),
+    ("src/engine/salvage", "entries < sorter < candidate"),
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
     ("src/engine/scrub", "bookmark queue < scrubber < paced_file"),
     (
         "src/engine/store",
-        "store_id < openings < backup_lag descent directory marks reserve settings surveys unnumbered \
+        "store_id < openings < backup_lag descent directory reserve settings surveys unnumbered \
          < recorded < recovery < reader < core < disk_space ttl < catch_up < open",
     ),
     (

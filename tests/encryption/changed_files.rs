@@ -27,6 +27,11 @@ fn is_table(name: &str) -> bool {
     name.ends_with(".sst")
 }
 
+/// Whether an opening reads this log. It replaces the mirror unread.
+fn is_replayed(name: &str) -> bool {
+    is_log(name) && !name.ends_with(".mirror")
+}
+
 #[test]
 fn correcting_checksums_alone_changes_nothing() {
     (0..sample().len())
@@ -38,7 +43,7 @@ fn correcting_checksums_alone_changes_nothing() {
 #[test]
 fn any_changed_byte_is_noticed() {
     let all = sample();
-    for index in indexes(|name| is_table(name) || is_log(name) || ["KEYS", "CHANGES"].contains(&name)) {
+    for index in indexes(|name| is_table(name) || is_replayed(name) || ["KEYS", "CHANGES"].contains(&name)) {
         let (name, bytes) = &all[index];
         // A wrong length makes the last records of a MANIFEST look torn, and cutting a log's end is not
         // covered.
@@ -68,13 +73,13 @@ fn swapped_pages_records_and_files_are_noticed() {
             assert!(is_noticed(&changed(index, |bytes| bytes[..STORED_PAGE].copy_from_slice(page))));
         }
     }
-    for index in indexes(is_log) {
+    for index in indexes(is_replayed) {
         for pair in records(&all[index].1).windows(2) {
             let swap = |bytes: &mut Vec<u8>| bytes[pair[0].start..pair[1].end].rotate_left(pair[0].len());
             assert!(is_noticed(&changed(index, swap)), "{} at {pair:?}", all[index].0);
         }
     }
-    for kind in [is_table, is_log] {
+    for kind in [is_table, is_replayed] {
         for (index, other) in indexes(kind).into_iter().zip(indexes(kind).into_iter().skip(1)) {
             assert!(is_noticed(&changed(index, |bytes| bytes.clone_from(&all[other].1))), "{}", all[index].0);
         }

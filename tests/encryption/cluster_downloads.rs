@@ -65,7 +65,8 @@ fn a_backup_downloads_only_what_is_new_and_a_restore_each_byte_once() {
     for key in [None, Some(KEY)] {
         let dir = tempfile::tempdir().unwrap();
         let node = checkpoint(dir.path(), key);
-        let size: u64 = node.files().iter().map(|(_, len)| len).sum();
+        let backed_up = node.files().into_iter().filter(|(name, _)| !name.ends_with(".mirror"));
+        let size: u64 = backed_up.map(|(_, len)| len).sum();
         let bucket = SimBucket::new(&SimEnv::new(), 0);
         let percent_downloaded = |work: &dyn Fn()| {
             let before = bucket.traffic().bytes_out;

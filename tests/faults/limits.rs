@@ -1,13 +1,13 @@
-//! Damage to the MANIFEST never brings back a time to live or a FIFO limit that was lifted.
+//! Damage to the MANIFEST never brings back a time to live or a FIFO limit that was lifted, nor an entry
+//! that has expired.
 
-use crate::repair::{LIFE, STORE, edit_of, open_plainly, remove, repair, without_manifest};
+use crate::repair::{
+    LIFE, STORE, edit_of, open_plainly, remove, repair, without_both_manifests, without_manifest,
+};
 use esker::random::Random;
 use esker::testing::{Fault, SimEnv};
 use esker::{Builder, CompactionStrategy, Db, Keyspace, KeyspaceOptions, RepairOptions};
 use std::sync::Arc;
-
-/// The file with the second copy of the limits.
-const COPY: &str = "disk/store/BYPASSED";
 
 /// Pairs of options: the first removes the entries of [`write_rows`], and the second keeps them.
 fn limits() -> [(KeyspaceOptions, KeyspaceOptions); 4] {
@@ -76,13 +76,10 @@ enum Damage {
     /// The MANIFEST ends within it, as if the edit had never been finished.
     Cut,
     ManifestLost,
-    CopyLostToo,
-    CopyDamagedToo,
 }
 
 impl Damage {
-    const ALL: [Damage; 5] =
-        [Damage::Flipped, Damage::Cut, Damage::ManifestLost, Damage::CopyLostToo, Damage::CopyDamagedToo];
+    const ALL: [Damage; 3] = [Damage::Flipped, Damage::Cut, Damage::ManifestLost];
 
     fn apply(self, env: &SimEnv, (manifest, edit): (String, u64)) {
         match self {
@@ -92,11 +89,6 @@ impl Damage {
                 env.write_file(&manifest, &bytes[..edit as usize]).unwrap();
             }
             Damage::ManifestLost => remove(env, &manifest),
-            Damage::CopyLostToo => [&manifest, COPY].into_iter().for_each(|path| remove(env, path)),
-            Damage::CopyDamagedToo => {
-                env.flip(manifest, edit, 1).unwrap();
-                env.flip(COPY, 20, 1).unwrap();
-            }
         }
     }
 }
@@ -122,11 +114,7 @@ fn a_lifted_limit_does_not_come_back_after_any_damage_to_its_edit() {
             assert!(given.builder(&env, &narrow).read_only(true).open(STORE).is_err(), "{case}");
             let report = repair(&env).unwrap();
             assert_eq!(rows_left(&env, &open().unwrap()), ROWS, "{case}: {report}");
-            let is_guess = matches!(damage, Damage::CopyLostToo | Damage::CopyDamagedToo);
-            assert!(
-                !is_guess || report.to_string().contains("`default` once had the limit"),
-                "{case}: {report}"
-            );
+            assert!(!report.has_losses, "{case}: {report}");
         }
     }
 }
@@ -186,45 +174,73 @@ fn a_limit_that_was_narrowed_after_the_last_table_survives_the_manifest() {
 }
 
 #[test]
-fn a_limit_that_a_repair_has_lifted_holds_again_once_it_is_set() {
-    let (env, limit) = (SimEnv::new(), KeyspaceOptions::new().ttl(LIFE));
-    let db = Given::ByName.create(&env, &limit);
-    write_rows(&db);
-    db.close().unwrap();
-    remove(&env, COPY);
-    without_manifest(&env);
-    let db = Given::ByName.create(&env, &limit);
-    assert_eq!(rows_left(&env, &db), ROWS);
-    db.set_options(limit.clone()).unwrap();
-    db.close().unwrap();
-    assert_eq!(rows_left(&env, &Given::ByName.create(&env, &limit)), 0);
+fn an_entry_that_an_earlier_time_to_live_has_ended_stays_expired() {
+    let env = SimEnv::new();
+    let db = Given::ByCall.create(&env, &KeyspaceOptions::new().ttl(LIFE));
+    db.put("token", "valid").and_then(|()| db.flush()).unwrap();
+    env.advance(2 * LIFE);
+    db.set_options(KeyspaceOptions::new().no_ttl()).and_then(|()| db.close()).unwrap();
+    let report = without_manifest(&env);
+    assert!(!report.has_losses && !open_plainly(&env).contains_key("token").unwrap(), "{report}");
 }
 
-/// Versions before 0.1.3 leave the file as it is.
 #[test]
-fn a_copy_from_an_earlier_manifest_confirms_no_limit() {
-    for is_current_lost in [false, true] {
-        let env = SimEnv::new();
-        let db = Given::ByCall.create(&env, &KeyspaceOptions::new().ttl(LIFE));
-        write_rows(&db);
-        db.close().unwrap();
-        let copy = env.read_file(COPY).unwrap();
-        let db = open_plainly(&env);
-        let (manifest, edit) = edit_of(&env, || db.set_options(KeyspaceOptions::new().no_ttl()).unwrap());
-        if is_current_lost {
-            // Only a table can show the change then.
-            write_rows(&db);
+fn without_any_manifest_the_builders_time_to_live_counts_from_the_writes() {
+    for (given, is_flushed) in
+        [Given::ByName, Given::AsDefault].into_iter().flat_map(|g| [(g, true), (g, false)])
+    {
+        let (env, limit) = (SimEnv::new(), KeyspaceOptions::new().ttl(LIFE));
+        let db = given.create(&env, &limit);
+        db.put("expired", "").unwrap();
+        env.advance(LIFE / 2);
+        db.put("living", "").unwrap();
+        if is_flushed {
+            db.flush().unwrap();
         }
         db.close().unwrap();
-        env.write_file(COPY, &copy).unwrap();
-        if is_current_lost {
-            [&manifest, "disk/store/CURRENT"].into_iter().for_each(|path| remove(&env, path));
-        } else {
-            env.flip(manifest, edit, 1).unwrap();
-        }
-        let report = repair(&env).unwrap();
-        assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "{report}");
+        env.advance(LIFE * 3 / 4);
+        let report = without_both_manifests(&env);
+        let db = given.create(&env, &limit);
+        let found = || ["expired", "living"].map(|key| db.contains_key(key).unwrap());
+        assert_eq!(found(), [false, true], "{given:?}: {report}");
+        env.advance(LIFE / 2);
+        assert_eq!(found(), [false, false], "{given:?}: {report}");
     }
+}
+
+/// A call may have lifted the limit, and the defaults have never applied to this keyspace.
+#[test]
+fn without_any_manifest_a_limit_that_no_builder_names_removes_nothing() {
+    for (narrow, wide) in limits() {
+        let env = SimEnv::new();
+        let db = Given::ByCall.create(&env, &narrow);
+        db.put("oldest", "value").and_then(|()| db.flush()).unwrap();
+        put_rows(&db);
+        db.set_options(wide).and_then(|()| db.sync()).unwrap();
+        let env = env.kill();
+        let report = without_both_manifests(&env);
+        assert!(report.to_string().contains("`default` once had the limit"), "{report}");
+        assert_eq!(rows_left(&env, &Given::AsDefault.create(&env, &narrow)), ROWS, "{report}");
+    }
+}
+
+/// Release 0.1.4 had no mirror, but the file BYPASSED.
+#[test]
+fn the_side_file_of_an_earlier_release_serves_a_repair_until_the_store_is_opened() {
+    let env = SimEnv::new();
+    let db = Given::ByCall.create(&env, &KeyspaceOptions::new().ttl(LIFE));
+    db.create_keyspace("dropped", KeyspaceOptions::new()).unwrap().put("key", "value").unwrap();
+    db.put("key", "value").and_then(|()| Keyspace::flush(&db)).unwrap();
+    db.drop_keyspace("dropped").and_then(|_| db.close()).unwrap();
+    // The time to live of keyspace 0 is 100 seconds.
+    let text = "esker-bypassed 2\ndropped 1 2\nmanifest 1 0 100\nlimits 06026400,, 0\n";
+    let sum = esker_table::codec::checksum::crc32c(text.as_bytes());
+    let path = format!("{STORE}/BYPASSED");
+    env.write_file(&path, format!("{text}crc {sum:08x}\n").as_bytes()).unwrap();
+    let report = without_both_manifests(&env);
+    assert_eq!(report.keyspaces, ["default"], "{report}");
+    assert_eq!(open_plainly(&env).options().ttl, Some(std::time::Duration::from_secs(100)), "{report}");
+    assert!(env.read_file(&path).is_err());
 }
 
 #[test]
@@ -262,7 +278,7 @@ fn a_keyspace_whose_name_is_lost_does_not_get_the_limit_of_the_defaults() {
         put_rows(&db.create_keyspace("kept", KeyspaceOptions::new()).unwrap());
         db.sync().unwrap();
         let env = env.kill();
-        let report = without_manifest(&env);
+        let report = without_both_manifests(&env);
         let recovered = builder(&env).open(STORE).unwrap().keyspace("recovered-1").unwrap();
         assert_eq!(rows_left(&env, &recovered), ROWS, "{narrow}, {own}: {report}");
     }
@@ -297,7 +313,7 @@ fn the_table_with_the_newest_entry_does_not_bring_back_a_shorter_time_to_live() 
     db.delete([0, 0, 0, 1, 0]).unwrap();
     db.compact(.."a").unwrap();
     db.close().unwrap();
-    let report = without_manifest(&env);
+    let report = without_both_manifests(&env);
     assert_eq!(rows_left(&env, &open_plainly(&env)), ROWS, "{report}");
 }
 
@@ -315,8 +331,7 @@ fn a_limit_of_the_builder_that_was_lifted_stays_lifted_beside_a_table_from_befor
             db.set_options(wide.clone()).unwrap();
             write_rows(&db);
             db.close().unwrap();
-            remove(&env, COPY);
-            let report = without_manifest(&env);
+            let report = without_both_manifests(&env);
             assert_eq!(rows_left(&env, &open()), ROWS, "{wide}, {given:?}: {report}");
         }
     }

@@ -5,5 +5,6 @@
 mod corruption;
 mod crash;
 mod limits;
+mod manifest;
 mod repair;
 mod shortages;

@@ -169,9 +169,7 @@ fn a_store_without_its_manifest_is_found_again_whole() {
     for seed in 1..6 {
         let life = Life::new(seed);
         let env = life.copy();
-        for (path, _) in files(&env, |path| path.contains("MANIFEST") || path.ends_with("CURRENT")) {
-            remove(&env, &path);
-        }
+        remove_both_manifests(&env);
         assert!(matches!(
             Db::builder().env(Arc::new(env.clone())).open(STORE),
             Err(Error::MissingFile { .. })
@@ -219,11 +217,12 @@ fn whatever_one_file_suffers_the_rest_is_kept() {
             let different = life.check(&env, &what);
             // The store was closed, so a missing end of the log cannot pass for unsynced writes.
             assert!(
-                different == 0 || !report.is_intact(),
+                different == 0 || report.has_losses,
                 "{what}: {different} pairs differ, and nobody says so"
             );
             if path.contains("MANIFEST") || path.ends_with("CURRENT") {
                 assert_eq!(different, 0, "{what}: the tables and the log were intact");
+                assert!(!report.has_losses, "{what}");
             }
             tried += 1;
             lossless += usize::from(different == 0);
@@ -244,11 +243,31 @@ fn a_store_in_use_is_refused() {
     assert!(repair(&env).unwrap().is_intact());
 }
 
+/// Removes CURRENT and the MANIFEST, but not its mirror, and repairs the store.
 pub(crate) fn without_manifest(env: &SimEnv) -> RepairReport {
     for (path, _) in files(env, |path| path.contains("MANIFEST") || path.ends_with("CURRENT")) {
         remove(env, &path);
     }
     repair(env).unwrap()
+}
+
+fn remove_both_manifests(env: &SimEnv) {
+    let is_meant = |path: &str| ["MANIFEST", ".mirror", "CURRENT"].iter().any(|part| path.contains(part));
+    for (path, _) in files(env, is_meant) {
+        remove(env, &path);
+    }
+}
+
+pub(crate) fn without_both_manifests(env: &SimEnv) -> RepairReport {
+    remove_both_manifests(env);
+    let report = repair(env).unwrap();
+    assert!(report.has_losses, "{report}");
+    report
+}
+
+/// The path of the mirror of a MANIFEST.
+pub(crate) fn mirror_of(manifest: &str) -> String {
+    format!("{}.mirror", manifest.replace("MANIFEST-", ""))
 }
 
 /// Ingested entries hide those that were in memory before, but not later ones. This must hold even if only
@@ -283,7 +302,7 @@ fn ingested_tables_keep_their_place_without_a_manifest() {
     let shown = show(&db);
     assert!(db.view().unwrap().tables().len() > 6);
     db.close().unwrap();
-    let report = without_manifest(&env);
+    let report = without_both_manifests(&env);
     let db = Db::builder().env(Arc::new(env.clone())).open(STORE).unwrap();
     let found = show(&db);
     for (key, value) in &shown {
@@ -313,7 +332,7 @@ fn a_repair_without_a_manifest_names_the_keyspaces_whose_expired_entries_are_bac
     assert_eq!(flushed.get("key").unwrap(), None);
     db.close().unwrap();
 
-    let report = without_manifest(&env);
+    let report = without_both_manifests(&env);
     let is_named = |name: &str| {
         report.notes.iter().any(|note| note.contains(&format!("`{name}`")) && note.contains("may be back"))
     };
@@ -322,9 +341,6 @@ fn a_repair_without_a_manifest_names_the_keyspaces_whose_expired_entries_are_bac
     }
     assert!(!is_named("lasting"), "{report}");
     assert!(report.to_string().contains("may be lost, such as a new name"), "{report}");
-    let flushed = open().keyspace("flushed").unwrap();
-    env.advance(2 * LIFE);
-    assert_eq!(flushed.get("key").unwrap(), None, "it keeps its time to live");
 }
 
 pub(crate) fn open_plainly(env: &SimEnv) -> Db {
@@ -351,7 +367,64 @@ fn a_merge_operator_that_was_added_in_a_damaged_edit_stays() {
     }
     let list = db.get("list").unwrap().unwrap().to_vec();
     db.close().unwrap();
+    env.flip(mirror_of(&manifest), edit, 1).unwrap();
     env.flip(manifest, edit, 1).unwrap();
     let report = repair(&env).unwrap();
     assert_eq!(open_plainly(&env).get("list").unwrap().unwrap().to_vec(), list, "{report}");
+}
+
+#[test]
+fn a_repair_has_losses_exactly_if_the_damage_of_a_table_has_taken_entries() {
+    for is_in_footer in [true, false] {
+        let env = SimEnv::new();
+        let db = open_plainly(&env);
+        let mut random = Random::new(1);
+        db.ingest(|to| (0..500u32).try_for_each(|row| to.put(row.to_be_bytes(), random.bytes(100)))).unwrap();
+        db.close().unwrap();
+        let (table, len) = files(&env, |path| path.ends_with(".sst")).pop().unwrap();
+        env.flip(table, if is_in_footer { len - 20 } else { 100 }, 1).unwrap();
+        let report = repair(&env).unwrap();
+        let is_whole = open_plainly(&env).range(..).count() == 500;
+        assert_eq!((is_whole, report.has_losses), (is_in_footer, !is_in_footer), "{report}");
+    }
+}
+
+#[test]
+fn a_repair_that_spills_keeps_what_one_in_memory_keeps() {
+    let life = Life::new(21);
+    let repaired = |memory_budget| {
+        let env = life.copy();
+        for (table, len) in files(&env, |path| path.ends_with(".sst")) {
+            env.flip(table, len / 3, 1).unwrap();
+        }
+        let mut options = RepairOptions::new().env(Arc::new(env.clone()));
+        options.memory_budget = memory_budget;
+        env.start_trace();
+        esker::repair(STORE, options).unwrap();
+        let has_spilled =
+            env.trace().iter().any(|call| call.path.extension().is_some_and(|kind| kind == "spill"));
+        assert_eq!(files(&env, |path| path.ends_with(".spill")), []);
+        (life.check(&env, "all tables are damaged"), has_spilled)
+    };
+    let (different, has_spilled) = repaired(256 << 20);
+    assert!(!has_spilled);
+    assert_eq!(repaired(16 << 10), (different, true));
+}
+
+#[test]
+fn a_repair_takes_no_shortage_for_damage() {
+    let env = SimEnv::new();
+    let db = open_plainly(&env);
+    db.ingest(|to| (0..500u32).try_for_each(|row| to.put(row.to_be_bytes(), "value"))).unwrap();
+    db.close().unwrap();
+    let calls = env.calls();
+    repair(&env).unwrap();
+    for call in 0..env.calls() - calls {
+        let env = env.kill();
+        env.fail_at(env.calls() + call, esker::testing::Fault::NoDescriptors);
+        match repair(&env) {
+            Ok(report) => assert!(report.is_intact(), "call {call}: {report}"),
+            Err(error) => assert!(error.is_shortage(), "call {call}: {error}"),
+        }
+    }
 }

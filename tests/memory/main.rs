@@ -177,3 +177,33 @@ fn scrubbing_and_verifying_stay_within_the_budget_whatever_they_find() {
         assert!(peak < BUDGET, "{format}, removed: {is_removed}: {peak} bytes");
     }
 }
+
+#[test]
+fn a_repair_of_a_damaged_table_stays_within_a_budget_that_is_smaller_than_the_table() {
+    const BUDGET: usize = 8 << 20;
+    const PAIRS: usize = 24_000;
+    let _alone = COUNTING.lock().unwrap();
+    for format in ["block", "dict"] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = KeyspaceOptions::new().format(esker::ByLevel::all(format.to_owned()));
+        let db = Db::builder().keyspace_defaults(options).open(dir.path()).unwrap();
+        let mut random = esker::random::Random::new(1);
+        db.ingest(|to| (0..PAIRS).try_for_each(|i| to.put(i.to_be_bytes(), random.bytes(1000)))).unwrap();
+        db.close().unwrap();
+        let paths = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+        let table = paths
+            .max_by_key(|path| (path.extension() == Some("sst".as_ref()), path.metadata().unwrap().len()));
+        let table = table.unwrap();
+        let mut bytes = std::fs::read(&table).unwrap();
+        assert!(bytes.len() > 2 * BUDGET, "{}", bytes.len());
+        bytes[100] ^= 1;
+        std::fs::write(&table, bytes).unwrap();
+
+        let mut options = esker::RepairOptions::new();
+        options.memory_budget = BUDGET;
+        let held = held(|| assert!(esker::repair(dir.path(), options).unwrap().has_losses));
+        println!("{format}: {held} bytes");
+        assert!(held < BUDGET, "{format}: {held} bytes");
+        assert!(Db::open(dir.path()).unwrap().range(..).count() > PAIRS - 50);
+    }
+}

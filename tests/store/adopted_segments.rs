@@ -218,7 +218,9 @@ fn a_repair_finds_the_values_without_the_index_or_the_manifest() {
     store.assert_whole();
 
     store.db.clone().close().unwrap();
-    for (path, _) in store.env.files().iter().filter(|(path, _)| path.contains("store/MANIFEST")) {
+    for (path, _) in
+        store.env.files().iter().filter(|(path, _)| path.contains("MANIFEST") || path.ends_with(".mirror"))
+    {
         store.env.remove_file(path.as_ref()).unwrap();
     }
     assert!(store.repair().damaged_tables.is_empty() && store.adopted().len() > 6);

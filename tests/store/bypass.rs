@@ -98,8 +98,6 @@ fn a_repair_leaves_out_the_replaced_tables_of_a_cursor() {
     db.put("k", "").and_then(|()| db.put("other", "")).and_then(|()| db.flush()).unwrap();
     let cursor = db.range(..);
     db.delete("k").and_then(|()| db.compact(..)).unwrap();
-    let marks = |env: &SimEnv| env.files().iter().filter(|(path, _)| path.ends_with(".replaced")).count();
-    assert_eq!(marks(&env), 1);
 
     let killed = env.kill();
     drop(cursor);
@@ -108,7 +106,7 @@ fn a_repair_leaves_out_the_replaced_tables_of_a_cursor() {
     }
     repair("/db", RepairOptions::new().env(Arc::new(killed.clone()))).unwrap();
     let db = builder(&killed).open("/db").unwrap();
-    assert_eq!((has_key(&db, "k"), has_key(&db, "other"), marks(&killed)), (false, true, 0));
+    assert_eq!((has_key(&db, "k"), has_key(&db, "other")), (false, true));
 }
 
 #[test]

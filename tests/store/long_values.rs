@@ -354,7 +354,9 @@ fn ingested_values_survive_copies_and_the_loss_of_the_manifest() {
         .and_then(|_| Backups::open_in(Arc::new(store.env.clone()), "backups")?.restore(None, "restored"))
         .unwrap();
     store.db.clone().close().unwrap();
-    for (path, _) in store.env.files().iter().filter(|(path, _)| path.contains("store/MANIFEST")) {
+    for (path, _) in store.env.files().iter().filter(|(path, _)| {
+        path.contains("store/MANIFEST") || (path.contains("store/") && path.ends_with(".mirror"))
+    }) {
         store.env.remove_file(path.as_ref()).unwrap();
     }
     let report = store.repair();

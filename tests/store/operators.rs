@@ -158,7 +158,9 @@ fn a_repair_takes_the_operands_of_a_lost_table_from_the_log_and_counts_none_twic
         let env = env.kill();
         let (tables, others): (Vec<_>, Vec<_>) =
             env.files().into_iter().partition(|(path, _)| path.ends_with(".sst"));
-        let manifests = others.iter().filter(|(path, _)| !with_manifest && path.contains("MANIFEST"));
+        let manifests = others
+            .iter()
+            .filter(|(path, _)| !with_manifest && (path.contains("MANIFEST") || path.ends_with(".mirror")));
         manifests
             .chain([&tables[lost]])
             .for_each(|(path, _)| esker::Env::remove_file(&env, path.as_ref()).unwrap());

@@ -102,11 +102,6 @@ impl Held {
         }
     }
 
-    /// This value as the log has it.
-    pub fn as_written(&self) -> Held {
-        Held { form: Form::Written, ..self.clone() }
-    }
-
     /// This value with an expiry.
     pub fn until(self, expires: u64) -> Held {
         Held { expires: Some(expires), ..self }

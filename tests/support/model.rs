@@ -26,9 +26,6 @@ pub struct Tree {
     pub fold: bool,
     /// Its entries.
     pub map: Rc<Map>,
-    /// The entries that the store has removed by itself, until their keys are written again. A repair may
-    /// find them in the log.
-    pub removed: Rc<Map>,
 }
 
 /// A whole store at one moment. Cloning it makes a snapshot.
@@ -66,9 +63,6 @@ impl State {
 impl Tree {
     /// Applies a change.
     pub fn apply(&mut self, edit: &Edit, at: Moment, gone: &Gone) {
-        if !self.removed.is_empty() {
-            remove(Rc::make_mut(&mut self.removed), edit);
-        }
         let map = Rc::make_mut(&mut self.map);
         let before = remove(map, edit);
         let before = before.filter(|held| !gone.contains(&held.newest().value.number));
@@ -89,10 +83,6 @@ impl Tree {
 
     /// Takes the entries that the store has left.
     pub fn shrink_to(&mut self, map: Map) {
-        if map.len() < self.map.len() {
-            let removed = self.map.iter().filter(|(key, _)| !map.contains_key(*key));
-            Rc::make_mut(&mut self.removed).extend(removed.map(|(key, held)| (key.clone(), held.clone())));
-        }
         self.map = Rc::new(map);
     }
 

@@ -70,7 +70,7 @@ pub fn sample() -> Files {
 
 /// Whether a file is a segment of the log, or a MANIFEST.
 pub fn is_log(name: &str) -> bool {
-    name.ends_with(".wal") || name.starts_with("MANIFEST")
+    name.ends_with(".wal") || name.starts_with("MANIFEST") || name.ends_with(".mirror")
 }
 
 /// Where the records of a log lie, by their lengths alone.

@@ -322,7 +322,7 @@ impl Keyspace {
                 KeyspaceEdit { id: self.state.id, record: Some(record.clone()), ..KeyspaceEdit::default() };
             if in_force.ttl == current.ttl {
                 let lifetimes_changed_after =
-                    (!record.has_same_lifetime(&before)).then(|| core.committer.visible());
+                    record.keeps_less_than(&before).then(|| core.committer.visible());
                 core.log_and_apply(VersionEdit { lifetimes_changed_after, ..VersionEdit::of(edit) }, |_| ())?;
             } else {
                 ttl::change_ttl(core, &self.state, in_force.ttl_millis(), edit)?;

@@ -51,6 +51,7 @@ pub(crate) fn job_context<'a>(
         visible,
         now_millis: core.store.env.now_millis(),
         expired: ttl::expired(core, keyspace),
+        ages: keyspace.ttl_buckets.ages_up_to(visible, core.store.env.now_millis()),
         max_table_bytes: core.space().map_or(u64::MAX, |space| space.table_bytes),
         stop: &keyspace.stop,
         between,

@@ -58,7 +58,6 @@ pub(crate) fn retire_keys(core: &Core) -> Result<()> {
         keyspace.claims.wait_for_running();
     }
     core.remove_replaced();
-    core.store.versions.rewrite_bypassed()?;
     std_lock(&core.retention).rewrite(&core.store)?;
     let needed = needed_keys(core)?;
     replace_keyring(core, |keyring| keyring.with_only(|id| id >= current || needed.contains(&id)))

@@ -38,7 +38,6 @@ fn salvage_of(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> O
         Err(_) if keyspace.unreadable.may_try_again(table.number, core.store.env.monotonic()) => None,
         Err(_) => Some(Salvaged {
             entries: Vec::new(),
-            is_whole: false,
             tombstones: Fragments::new(table.kept_tombstones.iter().cloned()),
         }),
     }

@@ -67,7 +67,7 @@ pub(crate) use trim::{Measured, Trim};
 
 use crate::Result;
 use crate::fs::Env;
-use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, Stamp, VersionSet};
+use crate::manifest::{AddedFile, Ages, KeyspaceEdit, KeyspaceId, KeyspaceRecord, Stamp, VersionSet};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::tables::{FormatRegistry, NewFiles, TableCache};
 use crate::value_tables::{NewValues, OldValues, ValueTables, value_compression};
@@ -95,6 +95,8 @@ pub(crate) struct JobContext<'a> {
     /// The wall clock, in milliseconds since 1970.
     pub(crate) now_millis: u64,
     pub(crate) expired: Expired,
+    /// The ages of the entries, which new tables repeat.
+    pub(crate) ages: Ages,
     /// No new table grows beyond this size, because the disk is small.
     pub(crate) max_table_bytes: u64,
     /// Whether the budget allows a few MiB of buffers for each thread.

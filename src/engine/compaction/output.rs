@@ -342,6 +342,7 @@ impl<'a> Outputs<'a> {
         if !open.has_operands {
             collected.push(layout::of_table(&self.context.options, self.level));
         }
+        collected.extend(Stamp::encode_ages(&self.context.ages.up_to(open.newest)));
         collected.extend(self.ingested_after.map(Stamp::encode_ingested));
         collected.extend(open.expiring.collected().into_iter().chain(open.pointers.collected()));
         if let (Some(collector), Some(factory)) = (open.collector.take(), &self.context.options.collector) {

@@ -5,15 +5,14 @@
 //!   CURRENT           the name of the current MANIFEST, and its checksum
 //!   CURRENT.tmp       the next CURRENT, before it is renamed
 //!   MANIFEST-000005   which tables and keyspaces exist
+//!   000005.mirror     a second copy of that MANIFEST, for a repair
 //!   000012.wal        a segment of the write-ahead log
 //!   000012.wal.tmp    a copy of a segment, before it is renamed over the original
 //!   000017.sst        a table that a synced MANIFEST names or has named
 //!   000018.sst.tmp    a table that no MANIFEST names yet, or whose renaming was interrupted
-//!   000017.replaced   says that this table is replaced, for a repair without the MANIFEST
 //!   000021.spill      a part of a large commit that is being prepared
 //!   KEYS, KEYS.copy   the data keys, if the store is encrypted
 //!   CHANGES           the subscriptions to changes, if there are any
-//!   BYPASSED          where changes have bypassed the log, and the limits: for a repair without the MANIFEST
 //!   kept-log/         segments that only readers of changes need
 //!   CHECKSUMS         the checksums of tables that a backup has read
 //!   ESKER-RESERVE     allocated space without data, for the way out of a full disk
@@ -38,7 +37,7 @@ pub(crate) const CURRENT_TMP: &str = "CURRENT.tmp";
 pub(crate) const KEY_FILES: [&str; 2] = ["KEYS", "KEYS.copy"];
 /// The file with the subscriptions to changes.
 pub(crate) const CHANGES: &str = "CHANGES";
-/// The file that says where changes have bypassed the log.
+/// The file in which releases up to 0.1.4 repeated some facts of the MANIFEST.
 pub(crate) const BYPASSED: &str = "BYPASSED";
 /// The directory for log segments that only readers of changes need.
 pub(crate) const KEPT_LOG: &str = "kept-log";
@@ -88,12 +87,14 @@ pub(crate) enum FileName {
     Current,
     CurrentTmp,
     Manifest(u64),
+    Mirror(u64),
     Wal(u64),
     WalTmp(u64),
     Table(u64),
     TableTmp(u64),
     Spill(u64),
-    /// It sorts after the tables, so debris loses a mark only after its table.
+    /// The empty file by which releases up to 0.1.4 marked a replaced table. It sorts after the tables,
+    /// so debris loses a mark only after its table.
     Replaced(u64),
 }
 
@@ -111,6 +112,7 @@ impl FileName {
             CURRENT_TMP => Some(FileName::CurrentTmp),
             _ => number("MANIFEST-", "")
                 .map(FileName::Manifest)
+                .or_else(|| number("", ".mirror").map(FileName::Mirror))
                 .or_else(|| number("", ".wal").map(FileName::Wal))
                 .or_else(|| number("", ".wal.tmp").map(FileName::WalTmp))
                 .or_else(|| number("", ".sst").map(FileName::Table))
@@ -125,6 +127,7 @@ impl FileName {
         match self {
             FileName::Lock | FileName::Current | FileName::CurrentTmp => None,
             FileName::Manifest(n)
+            | FileName::Mirror(n)
             | FileName::Wal(n)
             | FileName::WalTmp(n)
             | FileName::Table(n)
@@ -137,6 +140,16 @@ impl FileName {
     /// The number, if this is a segment of the log.
     pub(crate) fn segment(self) -> Option<u64> {
         if let FileName::Wal(number) = self { Some(number) } else { None }
+    }
+
+    /// The two files that hold MANIFEST `number`.
+    pub(crate) fn of_manifest(number: u64) -> [FileName; 2] {
+        [FileName::Manifest(number), FileName::Mirror(number)]
+    }
+
+    /// The number, if this is a MANIFEST or its mirror.
+    pub(crate) fn manifest(self) -> Option<u64> {
+        if let FileName::Manifest(number) | FileName::Mirror(number) = self { Some(number) } else { None }
     }
 
     /// The path of this file in the store's directory.
@@ -152,6 +165,7 @@ impl std::fmt::Display for FileName {
             FileName::Current => f.write_str(CURRENT),
             FileName::CurrentTmp => f.write_str(CURRENT_TMP),
             FileName::Manifest(n) => write!(f, "MANIFEST-{n:06}"),
+            FileName::Mirror(n) => write!(f, "{n:06}.mirror"),
             FileName::Wal(n) => write!(f, "{n:06}.wal"),
             FileName::WalTmp(n) => write!(f, "{n:06}.wal.tmp"),
             FileName::Table(n) => write!(f, "{n:06}.sst"),
@@ -172,6 +186,7 @@ mod tests {
         for n in [0, 7, 999_999, 1_000_000, u64::MAX] {
             for name in [
                 FileName::Manifest(n),
+                FileName::Mirror(n),
                 FileName::Wal(n),
                 FileName::WalTmp(n),
                 FileName::Table(n),

@@ -144,6 +144,10 @@ impl Env for Image {
         }
         match self.changing(path) {
             Some(file) => file.map(|file| file.len()),
+            // The mirror goes on after the MANIFEST of the image has ended.
+            None if matches!(self.name(path).and_then(FileName::parse), Some(FileName::Mirror(_))) => {
+                Err(io::ErrorKind::NotFound.into())
+            }
             // A listing can miss a table that is being renamed. Recovery must miss it too, because nothing
             // keeps that file.
             None if self.table_number(path).is_some() => Err(io::ErrorKind::NotFound.into()),

@@ -37,6 +37,26 @@ impl Ages {
         self.0.last().map_or(0, |sample| sample.seqno)
     }
 
+    /// What they state about the entries up to `seqno`.
+    pub(crate) fn up_to(&self, seqno: SeqNo) -> Ages {
+        let mut ages = Ages::default();
+        for sample in &self.0 {
+            ages.push(AgeSample { seqno: sample.seqno.min(seqno), ..*sample });
+        }
+        ages
+    }
+
+    /// Joins two records of one keyspace. The one that reaches further counts, or else `later`. What has
+    /// expired for good in either stays so.
+    pub(crate) fn join(&self, later: &Ages) -> Ages {
+        let ended = self.0.iter().chain(&later.0).filter(|sample| sample.millis == 0);
+        let ended = ended.max_by_key(|sample| sample.seqno);
+        let further = if self.newest() > later.newest() { self } else { later };
+        let mut ages = Ages::default();
+        ended.into_iter().chain(&further.0).for_each(|sample| ages.push(*sample));
+        ages
+    }
+
     /// Replaces empty ages, which mean "no change" in an edit, by a sample that states nothing.
     pub(crate) fn or_none_known(self) -> Ages {
         if self.is_empty() { Ages(vec![AgeSample { seqno: 0, millis: 0 }]) } else { self }

@@ -39,12 +39,34 @@ pub(crate) struct KeyspaceRecord {
     /// Whether the format is `dict` unless one was chosen. Older keyspaces keep `block`, which older versions
     /// can read.
     pub(crate) prefers_dict: bool,
+    /// Whether `overruled` is complete although `prefers_dict` is not set. Release 0.1.1 knew neither.
+    pub(crate) notes_overruled: bool,
+    /// Whether the ages are those of a time to live that a repair could not confirm. If the next opening
+    /// gives one, they do not begin anew.
+    pub(crate) keeps_ages: bool,
+}
+
+/// Whether `limit` keeps less than `other`. `None` is no limit.
+fn keeps_less<T: Ord>(limit: Option<T>, other: Option<T>) -> bool {
+    limit.is_some_and(|limit| other.is_none_or(|other| limit < other))
 }
 
 impl KeyspaceRecord {
-    /// Whether both have the same time to live and the same FIFO limit: the options that remove entries.
-    pub(crate) fn has_same_lifetime(&self, other: &KeyspaceRecord) -> bool {
-        self.ttl() == other.ttl() && self.fifo_limit() == other.fifo_limit()
+    /// Whether its time to live or its FIFO limit can remove entries that `other` keeps.
+    pub(crate) fn keeps_less_than(&self, other: &KeyspaceRecord) -> bool {
+        keeps_less(self.ttl(), other.ttl()) || keeps_less(self.fifo_limit(), other.fifo_limit())
+    }
+
+    /// Those of the `limits` that keep less than what was chosen for this keyspace.
+    pub(crate) fn narrower_among(&self, limits: &Chosen) -> Chosen {
+        let given = KeyspaceRecord { own: limits.limits(), ..KeyspaceRecord::default() };
+        let is_shorter = self.own.ttl.is_some() && keeps_less(given.ttl(), self.ttl());
+        let is_smaller = self.own.compaction.is_some() && keeps_less(given.fifo_limit(), self.fifo_limit());
+        Chosen {
+            ttl: given.own.ttl.filter(|_| is_shorter),
+            compaction: given.own.compaction.filter(|_| is_smaller),
+            ..Chosen::default()
+        }
     }
 
     /// Its own options, the inherited ones, and the overruled ones.

@@ -54,6 +54,8 @@ mod record_tag {
     pub(super) const INHERITED: u64 = super::IGNORABLE | 8;
     pub(super) const OVERRULED: u64 = super::IGNORABLE | 10;
     pub(super) const PREFERS_DICT: u64 = super::IGNORABLE | 11;
+    pub(super) const NOTES_OVERRULED: u64 = super::IGNORABLE | 12;
+    pub(super) const KEEPS_AGES: u64 = super::IGNORABLE | 13;
 }
 
 mod file_tag {
@@ -245,7 +247,7 @@ fn decode_keyspace(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<KeyspaceEdit,
 }
 
 /// Decodes the age samples of a keyspace. `None` if there is no sample or the last one is cut off.
-fn age_samples(value: &[u8]) -> Option<Vec<AgeSample>> {
+pub(super) fn age_samples(value: &[u8]) -> Option<Vec<AgeSample>> {
     let numbers = varints(value).filter(|numbers| !numbers.is_empty() && numbers.len() % 2 == 0)?;
     Some(numbers.chunks(2).map(|pair| AgeSample { seqno: pair[0], millis: pair[1] }).collect())
 }
@@ -277,6 +279,8 @@ pub(super) fn encode_record(record: &KeyspaceRecord, out: &mut Vec<u8>) {
         }
     }
     put_flag(out, record_tag::PREFERS_DICT, record.prefers_dict);
+    put_flag(out, record_tag::NOTES_OVERRULED, record.notes_overruled);
+    put_flag(out, record_tag::KEEPS_AGES, record.keeps_ages);
 }
 
 pub(super) fn decode_record(bytes: &[u8]) -> Result<KeyspaceRecord, DecodeError> {
@@ -287,6 +291,8 @@ pub(super) fn decode_record(bytes: &[u8]) -> Result<KeyspaceRecord, DecodeError>
             record_tag::NAME => fields.once(&mut record.name, text(value)?)?,
             record_tag::NO_LOG => fields.flag(&mut record.log, false, value)?,
             record_tag::PREFERS_DICT => fields.flag(&mut record.prefers_dict, true, value)?,
+            record_tag::NOTES_OVERRULED => fields.flag(&mut record.notes_overruled, true, value)?,
+            record_tag::KEEPS_AGES => fields.flag(&mut record.keeps_ages, true, value)?,
             record_tag::FILTER => fields.once(&mut record.filter, text(value)?)?,
             record_tag::FOLD => fields.once(&mut record.fold, text(value)?)?,
             record_tag::COLLECTOR => fields.once(&mut record.collector, text(value)?)?,

@@ -77,7 +77,7 @@ impl Inventory<'_> {
         let is_debris = |name: &FileName| match *name {
             FileName::Lock | FileName::Current => false,
             FileName::CurrentTmp | FileName::WalTmp(_) | FileName::Spill(_) | FileName::Replaced(_) => true,
-            FileName::Manifest(number) => number != manifest,
+            FileName::Manifest(number) | FileName::Mirror(number) => number != manifest,
             FileName::Wal(number) => number < state.oldest_wal,
             FileName::Table(_) | FileName::TableTmp(_) => !needed.contains(name),
         };

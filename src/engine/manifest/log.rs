@@ -8,11 +8,12 @@
 //! - An edit is synced before anybody acts on it. After a failure nothing more is written, because the end of
 //!   the file is unknown until it is read again.
 //! - A MANIFEST that was loaded is never appended to.
+//! - The *mirror* gets each edit once it is durable in the MANIFEST, and is synced too. So it has all that
+//!   anybody has acted on, and nothing that the MANIFEST may lack after a crash.
 
 use super::edit::VersionEdit;
 use super::encoding::DecodeError;
 use super::file_meta::Reclaim;
-use super::limits::Position;
 use super::replayed::Replayed;
 use super::state::StoreState;
 use crate::encryption::{Keys, PLAIN};
@@ -93,11 +94,16 @@ pub(crate) struct Manifest {
     pub(super) number: u64,
     path: PathBuf,
     file: Box<dyn WritableFile>,
+    mirror_path: PathBuf,
+    mirror: Box<dyn WritableFile>,
+    /// The last bytes of `file`, which the mirror lacks.
+    unmirrored: Vec<u8>,
     key: Option<LogKey>,
     /// The bytes written.
     pub(super) len: u64,
-    /// The bytes synced: everything except the last seal, which is the empty record after an edit.
-    synced: u64,
+    /// The bytes synced: everything except the last seal, which is the empty record after an edit. The
+    /// mirror has just these.
+    pub(super) synced: u64,
     /// The offset at which the first edit ends. That edit is a snapshot of the whole state.
     snapshot_end: u64,
     /// Whether the MANIFEST has the feature bit for recorded options. Versions of Esker that do not know such
@@ -122,40 +128,53 @@ impl Manifest {
         snapshot: &VersionEdit,
         takes_options: bool,
     ) -> Result<Manifest> {
-        let guards_options = takes_options || snapshot.has_options();
-        let path = FileName::Manifest(number).path(dir);
         let header = LogHeader { kind: LogKind::Manifest, number, previous, previous_end: 0 };
-        let read_only_compatible = if guards_options { RECORDED_OPTIONS } else { 0 };
-        let features = Features { read_only_compatible, ..Features::default() };
-        let (header, key) = begin_log(&header, features, keys).map_err(|e| Error::io(&path, "create", e))?;
-        let file = env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
-        let len = HEADER_LEN as u64;
-        let mut manifest =
-            Manifest { number, path, file, key, len, synced: 0, snapshot_end: 0, guards_options };
-        let written = manifest
-            .file
-            .append(&header)
-            .map_err(|e| Error::io(&manifest.path, "write", e))
-            .and_then(|()| manifest.append(snapshot))
-            .and_then(|()| env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e)))
-            .and_then(|()| write_next_current(env, dir, number));
-        if let Err(error) = written {
-            // Remove the new files. The previous MANIFEST stays the current one, and the disk may be full.
-            let Manifest { path, file, .. } = manifest;
-            drop(file);
-            for left in [path, FileName::CurrentTmp.path(dir)] {
-                let _ = env.remove_file(&left);
-            }
-            return Err(error);
+        let guards_options = takes_options || snapshot.has_options();
+        let written = Manifest::begin(env, dir, keys, &header, guards_options).and_then(|mut manifest| {
+            manifest.append(snapshot)?;
+            manifest.snapshot_end = manifest.len;
+            env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
+            write_next_current(env, dir, number)?;
+            Ok(manifest)
+        });
+        if written.is_err() {
+            // The previous MANIFEST stays the current one, and the disk may be full.
+            remove(env, dir, number);
+            let _ = env.remove_file(&FileName::CurrentTmp.path(dir));
+            return written;
         }
-        manifest.snapshot_end = manifest.len;
         switch_current(env, dir)?;
-        Ok(manifest)
+        written
     }
 
-    /// The end of the last edit.
-    pub(super) fn end(&self) -> Position {
-        Position { manifest: self.number, offset: self.synced }
+    /// Creates both files, and writes the header.
+    fn begin(
+        env: &dyn Env,
+        dir: &Path,
+        keys: &Keys,
+        header: &LogHeader,
+        guards_options: bool,
+    ) -> Result<Manifest> {
+        let [path, mirror_path] = FileName::of_manifest(header.number).map(|name| name.path(dir));
+        let read_only_compatible = if guards_options { RECORDED_OPTIONS } else { 0 };
+        let features = Features { read_only_compatible, ..Features::default() };
+        let (bytes, key) = begin_log(header, features, keys).map_err(|e| Error::io(&path, "create", e))?;
+        let file = env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
+        let mirror = env.create(&mirror_path).map_err(|e| Error::io(&mirror_path, "create", e))?;
+        file.append(&bytes).map_err(|e| Error::io(&path, "write", e))?;
+        Ok(Manifest {
+            number: header.number,
+            path,
+            file,
+            mirror_path,
+            mirror,
+            unmirrored: bytes.to_vec(),
+            key,
+            len: HEADER_LEN as u64,
+            synced: 0,
+            snapshot_end: 0,
+            guards_options,
+        })
     }
 
     /// Whether a new MANIFEST must replace this one before `edit` is appended. That is so if the edits are
@@ -167,7 +186,7 @@ impl Manifest {
             || self.key.as_ref().map_or(PLAIN, |key| key.id) != keys.current()
     }
 
-    /// Writes an edit and makes it durable. Then writes a seal: an empty record, which proves that the edit
+    /// Makes an edit durable in both files. Then writes a seal: an empty record, which proves that the edit
     /// was synced.
     ///
     /// # Errors
@@ -182,6 +201,9 @@ impl Manifest {
         self.write(&payload)?;
         self.file.sync().map_err(|e| Error::io(&self.path, "sync", e))?;
         self.synced = self.len;
+        let bytes = std::mem::take(&mut self.unmirrored);
+        self.mirror.append(&bytes).map_err(|e| Error::io(&self.mirror_path, "write", e))?;
+        self.mirror.sync().map_err(|e| Error::io(&self.mirror_path, "sync", e))?;
         self.write(&[])
     }
 
@@ -196,7 +218,15 @@ impl Manifest {
         };
         appended.map_err(|e| Error::io(&self.path, "write", e))?;
         self.len += record.len() as u64;
+        self.unmirrored.append(&mut record);
         Ok(())
+    }
+}
+
+/// Removes MANIFEST `number` and its mirror. A file that stays is removed at the next opening.
+pub(super) fn remove(env: &dyn Env, dir: &Path, number: u64) {
+    for name in FileName::of_manifest(number) {
+        let _ = env.remove_file(&name.path(dir));
     }
 }
 
@@ -216,6 +246,18 @@ pub(crate) struct Loaded {
     pub(crate) read_only: bool,
 }
 
+/// Like [`read_current`], but a missing file is the error `MissingFile` or `NoStore`.
+pub(super) fn current(env: &dyn Env, dir: &Path) -> Result<u64> {
+    match read_current(env, dir)? {
+        Some(number) => Ok(number),
+        None if exists(env, dir)? => Err(Error::MissingFile {
+            path: FileName::Current.path(dir),
+            what: "the directory holds other files of a store".to_owned(),
+        }),
+        None => Err(Error::NoStore { path: dir.to_owned() }),
+    }
+}
+
 /// Reads the current MANIFEST.
 ///
 /// # Errors
@@ -228,16 +270,7 @@ pub(crate) fn load(
     recovery: Recovery,
     reclaim: &Arc<Reclaim>,
 ) -> Result<Loaded> {
-    let Some(number) = read_current(env, dir)? else {
-        return Err(if exists(env, dir)? {
-            Error::MissingFile {
-                path: FileName::Current.path(dir),
-                what: "the directory holds other files of a store".to_owned(),
-            }
-        } else {
-            Error::NoStore { path: dir.to_owned() }
-        });
-    };
+    let number = current(env, dir)?;
     let path = FileName::Manifest(number).path(dir);
     let loaded = replay(open(env, &path)?, &path, keys, number, recovery, reclaim)?;
     if loaded.edits == 0 {
@@ -326,7 +359,7 @@ pub(crate) fn exists(env: &dyn Env, dir: &Path) -> Result<bool> {
         Err(e) => return Err(Error::io(dir, "list", e)),
     };
     Ok(names.iter().filter_map(|name| FileName::parse(name)).any(|name| {
-        !matches!(name, FileName::Lock | FileName::CurrentTmp | FileName::Manifest(FIRST_MANIFEST))
+        !matches!(name, FileName::Lock | FileName::CurrentTmp) && name.manifest() != Some(FIRST_MANIFEST)
     }))
 }
 

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   VersionSet ── applies edits one at a time: check, write and sync, rename tables, install
-//!    ├─ Manifest     the log on disk, with one VersionEdit in each record; CURRENT names the current one
+//!    ├─ Manifest     the log on disk, with one VersionEdit in each record; CURRENT names it; it has a mirror
 //!    ├─ StoreState   the result of all edits: keyspaces, numbers, obsolete files
 //!    │   ├─ Version  the levels of one keyspace, immutable; readers pin it
 //!    │   │   ├─ DataFile               each file that it needs
@@ -40,7 +40,7 @@ pub(crate) use encoding::DecodeError;
 pub(crate) use file_meta::{FileGuard, FileMeta};
 #[cfg(test)]
 pub(crate) use log::encode_current;
-pub(crate) use log::{FIRST_MANIFEST, decode_current, exists, read_current, replay};
+pub(crate) use log::{FIRST_MANIFEST, Loaded, decode_current, exists, read_current, replay};
 pub(crate) use pointers::Pointers;
 pub(crate) use run_tables::Totals;
 pub(crate) use set::{LoadReport, VersionSet, write_store};

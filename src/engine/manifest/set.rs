@@ -3,8 +3,7 @@
 //! ```text
 //!   log_and_apply(edit)
 //!     1  check the edit against the state         nothing has happened yet
-//!     2  append it to the MANIFEST and sync       after a crash from here on, the next opening completes the edit
-//!        and update the file BYPASSED
+//!     2  append and sync: MANIFEST, then mirror   after a crash from here on, the next opening completes the edit
 //!     3  rename NNNNNN.sst.tmp to NNNNNN.sst      so a .sst that the MANIFEST does not know proves a lost edit
 //!     4  install the new versions                 tables that no version names are removed after their last reader
 //! ```
@@ -15,11 +14,11 @@
 //!
 //! **After a failure in step 2 or 3 the set accepts no more edits.** The edit may be durable, but it is not
 //! installed. So the tables that it names must stay on disk under whichever name they have, and nothing may
-//! be removed. The next opening finds out whether the edit became durable. If step 2 failed only for lack of
-//! space, a new MANIFEST can [replace](VersionSet::resume) the uncertain one.
+//! be removed. The next opening finds out whether the edit became durable. If the cause was only a
+//! [shortage](Error::is_shortage), a new MANIFEST can [replace](VersionSet::resume) the uncertain one.
 
 use super::ages::Ages;
-use super::bypassed::{Bypassed, BypassedFile};
+use super::bypassed::Bypassed;
 use super::data_file::DataFile;
 use super::edit::{KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, Reclaim};
@@ -28,7 +27,7 @@ use super::log::{self, FIRST_MANIFEST, Loaded, Manifest};
 use super::state::StoreState;
 use super::version::Version;
 use crate::encryption::{Keys, PLAIN};
-use crate::fs::filename::FileName;
+use crate::fs::filename::{BYPASSED, FileName};
 use crate::fs::{self, Env};
 use crate::options::Recovery;
 use crate::record::LogEnd;
@@ -36,7 +35,7 @@ use crate::sync::std_lock;
 use crate::{Error, Result};
 use esker_table::SeqNo;
 use std::collections::BTreeSet;
-use std::io::ErrorKind::{PermissionDenied, Unsupported};
+use std::io::ErrorKind::{NotFound, PermissionDenied, Unsupported};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -78,8 +77,6 @@ pub(crate) struct VersionSet {
     reclaim: Arc<Reclaim>,
     /// Tables that keep their temporary names until writing starts.
     left_tmp: Mutex<BTreeSet<u64>>,
-    /// Locked under `log`.
-    bypassed: Mutex<BypassedFile>,
     rotate_after: u64,
     pub(crate) is_space_scarce: AtomicBool,
     /// The number of the last MANIFEST that scrubbing found damaged. Locked under `log`.
@@ -93,7 +90,7 @@ enum Log {
     Open(Manifest),
     /// A write failed, for this reason.
     Failed(String),
-    /// The disk filled up while an edit was being appended to MANIFEST `previous`; see
+    /// Space, descriptors or memory ran out during an edit of MANIFEST `previous`; see
     /// [`VersionSet::resume`]. The files that the edit adds still have the temporary names in `unpublished`.
     OutOfSpace {
         previous: u64,
@@ -134,8 +131,7 @@ impl VersionSet {
         let mut state = StoreState::default();
         state.apply(&first).map_err(|what| Error::invalid("version edit", what))?;
         let manifest = Manifest::create(&*env, dir, keys, FIRST_MANIFEST, 0, &state.snapshot(), false)?;
-        let bypassed = Mutex::new(BypassedFile::open(&*env, dir, keys, &state, FIRST_MANIFEST)?);
-        Ok(VersionSet { bypassed, ..VersionSet::new(env, dir, keys, Log::Open(manifest), state) })
+        Ok(VersionSet::new(env, dir, keys, Log::Open(manifest), state))
     }
 
     fn new(env: Arc<dyn Env>, dir: &Path, keys: &Keys, log: Log, state: StoreState) -> VersionSet {
@@ -149,7 +145,6 @@ impl VersionSet {
             state: Mutex::new(state),
             reclaim: Arc::default(),
             left_tmp: Mutex::default(),
-            bypassed: Mutex::default(),
             rotate_after: ROTATE_AFTER,
             is_space_scarce: AtomicBool::new(false),
             damaged: Mutex::default(),
@@ -181,8 +176,9 @@ impl VersionSet {
                     .to_owned(),
             });
         }
-        if limits.prove_lost_edit(loaded.number, loaded.offset) {
-            let what = "it has lost an edit that changed a time to live or a FIFO limit; run `esker repair`";
+        if limits.prove_lost_edit(loaded.number, loaded.offset) || is_mirror_ahead(&*env, dir, keys, &loaded)?
+        {
+            let what = "it has lost an edit, as its second copy shows; run `esker repair`";
             return Err(Error::corruption(&loaded.path, loaded.offset, what));
         }
         VersionSet::from_loaded(env, dir, keys, loaded, reclaim)
@@ -275,8 +271,8 @@ impl VersionSet {
         let Log::Loaded(number, _) = *log else { return Ok(()) };
         let started = self.rewrite(number, false).and_then(|manifest| {
             self.finish_renames()?;
-            *std_lock(&self.bypassed) =
-                BypassedFile::open(&*self.env, &self.dir, &self.keys, &self.state(), manifest.number)?;
+            // The mirror takes its place.
+            fs::remove_if_there(&*self.env, &self.dir.join(BYPASSED))?;
             Ok(manifest)
         });
         let manifest = started.inspect_err(|error| *log = Log::Failed(error.to_string()))?;
@@ -335,18 +331,10 @@ impl VersionSet {
             }
         }
         if let Err(error) = self.write(&mut log, &edit) {
-            let reason = error.to_string();
-            *log = match &*log {
-                Log::Open(manifest) if error.is_out_of_space() => {
-                    let unpublished = unpublished.iter().map(|file| file.temporary_name()).collect();
-                    Log::OutOfSpace { previous: manifest.number, reason, unpublished }
-                }
-                _ => Log::Failed(reason),
-            };
+            *log = after_failure(&log, &error, &unpublished);
             return Err(error);
         }
-        let published = unpublished.iter().try_for_each(|&file| publish(&*self.env, &self.dir, file));
-        published.inspect_err(|error| *log = Log::Failed(error.to_string()))?;
+        self.publish_all(&mut log, &unpublished)?;
         let versions: Vec<_> =
             checked.iter().filter_map(|(id, new)| Some((*id, Arc::clone(&new.as_ref()?.version)))).collect();
         std_lock(&self.state).take(&edit, checked);
@@ -366,16 +354,26 @@ impl VersionSet {
                 *manifest = self.rewrite(manifest.number, edit.has_options())?;
             }
             manifest.append(edit)?;
-            std_lock(&self.bypassed).update(&*self.env, &self.dir, &self.keys, edit, manifest.end())?;
         }
         Ok(())
     }
 
-    /// Writes the file BYPASSED anew, under the current key.
-    pub(crate) fn rewrite_bypassed(&self) -> Result<()> {
-        let log = std_lock(&self.log);
-        log.check()?;
-        std_lock(&self.bypassed).rewrite(&*self.env, &self.dir, &self.keys)
+    /// Gives the files of a durable edit their final names.
+    fn publish_all(&self, log: &mut Log, files: &[DataFile<'_>]) -> Result<()> {
+        for (done, &file) in files.iter().enumerate() {
+            let Err(error) = publish(&*self.env, &self.dir, file) else { continue };
+            // A MANIFEST without the edit must meet none of these names.
+            let take_back = |file: &DataFile<'_>| {
+                self.env.rename(&file.name().path(&self.dir), &file.temporary_name().path(&self.dir)).is_ok()
+            };
+            *log = if error.is_shortage() && files[..done].iter().all(take_back) {
+                after_failure(log, &error, files)
+            } else {
+                Log::Failed(error.to_string())
+            };
+            return Err(error);
+        }
+        Ok(())
     }
 
     /// Checks whether edits can be made.
@@ -391,18 +389,18 @@ impl VersionSet {
         matches!(*std_lock(&self.log), Log::Failed(_) | Log::OutOfSpace { .. })
     }
 
-    /// Whether a write failed only for lack of space. Edits are possible again after the set was
-    /// [resumed](VersionSet::resume).
+    /// Whether a write failed only for a [shortage](Error::is_shortage). Edits are possible again after the
+    /// set was [resumed](VersionSet::resume).
     pub(crate) fn is_out_of_space(&self) -> bool {
         matches!(*std_lock(&self.log), Log::OutOfSpace { .. })
     }
 
-    /// Accepts edits again after the disk was full. The failed edit may or may not be in the old MANIFEST, so
+    /// Accepts edits again after a shortage. The failed edit may or may not be in the old MANIFEST, so
     /// this switches to a new MANIFEST without the edit. That is safe because nobody has acted on the edit,
     /// and its tables still have their temporary names.
     ///
     /// # Errors
-    /// `Io`. If there is still no space, the call may be repeated.
+    /// `Io`. If the shortage lasts, the call may be repeated.
     pub(crate) fn resume(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
         let Log::OutOfSpace { previous, unpublished, .. } = &*log else { return Ok(()) };
@@ -412,10 +410,16 @@ impl VersionSet {
                     // A file that cannot be removed is removed at the next opening.
                     let _ = self.env.remove_file(&name.path(&self.dir));
                 }
+                // An earlier attempt may have failed after it had switched CURRENT.
+                let names = self.env.read_dir(&self.dir).unwrap_or_default();
+                let numbers = names.iter().filter_map(|name| FileName::parse(name)?.manifest());
+                for number in numbers.filter(|&number| number != manifest.number) {
+                    log::remove(&*self.env, &self.dir, number);
+                }
                 *log = Log::Open(manifest);
                 Ok(())
             }
-            Err(error) if error.is_out_of_space() => Err(error),
+            Err(error) if error.is_shortage() => Err(error),
             Err(error) => {
                 *log = Log::Failed(error.to_string());
                 Err(error)
@@ -440,8 +444,7 @@ impl VersionSet {
         };
         let manifest =
             Manifest::create(&*self.env, &self.dir, &self.keys, number, previous, &snapshot, takes_options)?;
-        // If this fails, the file is removed at the next opening.
-        let _ = self.env.remove_file(&FileName::Manifest(previous).path(&self.dir));
+        log::remove(&*self.env, &self.dir, previous);
         Ok(manifest)
     }
 
@@ -515,17 +518,66 @@ impl VersionSet {
         Ok(())
     }
 
-    /// Reads the MANIFEST from the device. If it is damaged, returns its path and what is wrong. The next
-    /// edit then begins a new one.
+    /// Reads the mirror of the current MANIFEST. Only a store that is being written must have a whole one.
+    ///
+    /// # Errors
+    /// `Corruption`, `MissingFile`, `Io`.
+    pub(crate) fn verify_mirror(&self) -> Result<()> {
+        let path = |number| FileName::Mirror(number).path(&self.dir);
+        match *std_lock(&self.log) {
+            Log::Open(Manifest { number, synced, .. }) => self.check_copy(&path(number), number, synced),
+            Log::Loaded(number, _) => {
+                let path = path(number);
+                let file = match self.env.open(&path) {
+                    Err(error) if error.kind() == NotFound => return Ok(()),
+                    file => file.map_err(|error| Error::io(&path, "open", error))?,
+                };
+                log::replay(file, &path, &self.keys, number, Recovery::TolerateTornTail, &Arc::default())
+                    .map(drop)
+            }
+            Log::Failed(_) | Log::OutOfSpace { .. } | Log::Closed => Ok(()),
+        }
+    }
+
+    /// Reads CURRENT, the MANIFEST and its mirror from the device. If one is damaged or removed, returns its
+    /// path and what is wrong. The next edit then writes all three anew.
+    ///
+    /// # Errors
+    /// `Io` for a shortage.
     pub(crate) fn scrub(&self) -> Result<Option<(PathBuf, Error)>> {
         let log = std_lock(&self.log);
-        let Log::Open(Manifest { number, .. }) = *log else { return Ok(None) };
-        let path = FileName::Manifest(number).path(&self.dir);
-        let file = self.env.open_direct(&path).map_err(|error| Error::io(&path, "open", error))?;
-        let replayed = log::replay(file, &path, &self.keys, number, Recovery::Absolute, &Arc::default());
-        let Err(damage) = replayed else { return Ok(None) };
-        *std_lock(&self.damaged) = Some(number);
-        Ok(Some((path, damage)))
+        let Log::Open(Manifest { number, synced, .. }) = *log else { return Ok(None) };
+        for name in [FileName::Current].into_iter().chain(FileName::of_manifest(number)) {
+            let path = name.path(&self.dir);
+            let checked = match name {
+                FileName::Current => log::current(&*self.env, &self.dir).map(drop),
+                _ => self.check_copy(&path, number, synced),
+            };
+            match checked {
+                Ok(()) => {}
+                Err(error) if error.is_shortage() => return Err(error),
+                Err(damage) => {
+                    *std_lock(&self.damaged) = Some(number);
+                    return Ok(Some((path, damage)));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Checks that the file at `path` holds MANIFEST `number`, up to the offset `synced`.
+    fn check_copy(&self, path: &Path, number: u64, synced: u64) -> Result<()> {
+        let why = "it was removed while the store is open";
+        let file = self.env.open_direct(path).map_err(|error| Error::of_needed(path, "open", error, why))?;
+        let end = log::replay(file, path, &self.keys, number, Recovery::Absolute, &Arc::default())?.offset;
+        if end < synced {
+            return Err(Error::corruption(
+                path,
+                end,
+                format!("it ends here, but {synced} bytes were synced"),
+            ));
+        }
+        Ok(())
     }
 
     /// Allocates the number of a new file.
@@ -634,6 +686,35 @@ pub(crate) fn write_store(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreS
     let mut snapshot = state.snapshot();
     snapshot.next_file = Some(number + 1);
     Manifest::create(env, dir, keys, number, 0, &snapshot, false).map(|_| number)
+}
+
+/// What `log` becomes when an edit that adds the `unpublished` files fails.
+fn after_failure(log: &Log, error: &Error, unpublished: &[DataFile<'_>]) -> Log {
+    let reason = error.to_string();
+    match log {
+        Log::Open(manifest) if error.is_shortage() => Log::OutOfSpace {
+            previous: manifest.number,
+            reason: format!("{}: {reason}", error.shortage_prefix()),
+            unpublished: unpublished.iter().map(|file| file.temporary_name()).collect(),
+        },
+        _ => Log::Failed(reason),
+    }
+}
+
+/// Whether the mirror has an edit that the `loaded` MANIFEST lacks.
+fn is_mirror_ahead(env: &dyn Env, dir: &Path, keys: &Keys, loaded: &Loaded) -> Result<bool> {
+    let path = FileName::Mirror(loaded.number).path(dir);
+    let len = match env.file_len(&path) {
+        Err(error) if error.kind() == NotFound => 0,
+        len => len.map_err(|error| Error::io(&path, "look at", error))?,
+    };
+    if len <= loaded.offset {
+        return Ok(false);
+    }
+    // The mirror of a copied MANIFEST has its torn tail too.
+    let file = env.open(&path).map_err(|error| Error::io(&path, "open", error))?;
+    let mirror = log::replay(file, &path, keys, loaded.number, Recovery::TolerateTornTail, &Arc::default())?;
+    Ok(mirror.edits > loaded.edits)
 }
 
 /// Gives a file its final name. The rename need not be durable: the MANIFEST names the file, so the next

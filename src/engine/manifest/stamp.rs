@@ -11,10 +11,12 @@
 //! ```
 //!
 //! An ingested table also has a varint under the name [`INGESTED`]: a sequence number. All entries of the
-//! table are newer than that number.
+//! table are newer than that number. A table of a keyspace with [`Ages`] has those up to its newest entry
+//! under the name [`AGES`], encoded as in the MANIFEST.
 
+use super::ages::Ages;
 use super::edit::{KeyspaceId, KeyspaceRecord};
-use super::encoding::{decode_record, encode_record};
+use super::encoding::{age_samples, decode_record, encode_record};
 use esker_table::codec::varint::{self, Reader};
 use esker_table::{Properties, SeqNo};
 
@@ -24,6 +26,9 @@ pub(crate) const STAMP: &str = "esker.keyspace";
 
 /// The name of the extra property of ingested tables.
 const INGESTED: &str = "esker.ingested";
+
+/// The name of the property with the ages.
+const AGES: &str = "esker.ages";
 
 /// A table's keyspace, as it was recorded when the table was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +59,21 @@ impl Stamp {
     /// ingested.
     pub(crate) fn ingested_after(properties: &Properties) -> Option<SeqNo> {
         Reader::new(properties.collected(INGESTED)?).varint()
+    }
+
+    /// Encodes the property with the ages, unless there are none.
+    pub(crate) fn encode_ages(ages: &Ages) -> Option<(String, Vec<u8>)> {
+        let mut bytes = Vec::new();
+        for sample in ages.samples() {
+            varint::put(&mut bytes, sample.seqno);
+            varint::put(&mut bytes, sample.millis);
+        }
+        (!bytes.is_empty()).then(|| (AGES.to_owned(), bytes))
+    }
+
+    /// The ages that a table repeats. `None` if it has none, or they are unreadable.
+    pub(crate) fn ages_in(properties: &Properties) -> Option<Ages> {
+        Ages::from_samples(age_samples(properties.collected(AGES)?)?)
     }
 
     /// The stamp of a table. `None` if there is none or it is unreadable.

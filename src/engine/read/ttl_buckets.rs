@@ -145,10 +145,14 @@ impl Buckets {
     }
 
     fn ages(&self, now: u64) -> Ages {
+        self.ages_up_to(self.durable, now)
+    }
+
+    fn ages_up_to(&self, seqno: SeqNo, now: u64) -> Ages {
         let ended = self.ended.last().map_or(0, |last| last.seqno).max(self.horizon(now));
         let mut ages = Ages::default();
         for bucket in [&AgeSample { seqno: ended, millis: 0 }].into_iter().chain(&self.living) {
-            ages.push(AgeSample { seqno: bucket.seqno.min(self.durable), ..*bucket });
+            ages.push(AgeSample { seqno: bucket.seqno.min(seqno), ..*bucket });
         }
         ages
     }
@@ -321,6 +325,11 @@ impl TtlBuckets {
         let mut buckets = self.write();
         buckets.durable = buckets.durable.max(durable);
         buckets.ages(now)
+    }
+
+    /// Returns the ages of the writes up to `seqno`, which need not be durable.
+    pub(crate) fn ages_up_to(&self, seqno: SeqNo, now: u64) -> Ages {
+        self.read().ages_up_to(seqno, now)
     }
 
     /// Lets the living entries count as written at `now`, and returns the ages for the MANIFEST. For an

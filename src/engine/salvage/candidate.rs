@@ -1,6 +1,7 @@
 //! [`Candidate`]: a table file in a store under repair, after a complete check.
 
-use super::entries::{Entry, TableEntries};
+use super::entries::{Entry, TableEntries, check_shortage};
+use super::sorter::{Scratch, Sorted};
 use crate::encryption::{KeySource, Keys, Salvageable};
 use crate::entry::{is_pointer, oldest_seqno};
 use crate::fs::filename::FileName;
@@ -112,7 +113,10 @@ impl Candidate {
         match outcome {
             Ok(()) => {}
             Err(error @ TableError::Unsupported { .. }) => return Err(Error::table(&self.path, error)),
-            Err(error) => _ = self.damage.get_or_insert(error.to_string()),
+            Err(error) => {
+                check_shortage(&self.path, &error)?;
+                self.damage.get_or_insert(error.to_string());
+            }
         }
         if let Some(meta) = self.known.as_ref().filter(|meta| meta.size != self.len) {
             self.damage.get_or_insert(format!("it has {} bytes instead of {}", self.len, meta.size));
@@ -138,34 +142,47 @@ impl Candidate {
     pub(crate) fn salvaged(
         &self,
         bounds: Option<&Arc<FileMeta>>,
+        scratch: &Scratch,
         what: &mut Vec<String>,
-    ) -> Result<Vec<Entry>> {
-        let mut found = Vec::new();
+    ) -> Result<Sorted> {
+        let mut found = scratch.sorter();
         if let Some(reader) = &self.reader {
             let mut entries = TableEntries::new(reader, self.seqno_override, bounds.cloned());
-            found.extend(std::iter::from_fn(|| entries.next()));
-            what.append(&mut entries.problems);
+            std::iter::from_fn(|| entries.next()).try_for_each(|entry| found.push(entry))?;
+            for problem in &entries.problems {
+                check_shortage(&self.path, problem)?;
+                what.push(problem.to_string());
+            }
         }
         if let Some(format) = &self.format {
             let seqnos = self.seqnos();
+            let mut pushed = Ok(());
             let mut each = |key: &[u8], trailer: Trailer, value: &[u8]| {
                 let trailer = self.seqno_override.map_or(trailer, |seqno| trailer.with_seqno(seqno));
                 let belongs = (seqnos.0..=seqnos.1).contains(&trailer.seqno())
                     && bounds.is_none_or(|bounds| bounds.contains(key));
-                if belongs {
-                    found.push(Entry { key: key.to_vec(), trailer, value: Slice::copy_from(value) });
+                if belongs && pushed.is_ok() {
+                    pushed = found.push(Entry { key: key.to_vec(), trailer, value: Slice::copy_from(value) });
                 }
             };
             match format.salvage(self.source.clone(), &mut each) {
                 // The salvage stopped at an unreadable sector. That is not a failure here, because all intact
                 // blocks were already read through the index.
-                Err(error @ TableError::Io(_)) if self.reader.is_some() => what.push(error.to_string()),
+                Err(error @ TableError::Io(_)) if self.reader.is_some() => {
+                    check_shortage(&self.path, &error)?;
+                    what.push(error.to_string());
+                }
                 salvaged => drop(salvaged.map_err(|e| Error::table(&self.path, e))?),
             }
+            pushed?;
         }
-        found.sort_by(Entry::order);
-        found.dedup_by(|a, b| a.order(b).is_eq());
-        Ok(found)
+        found.finish()
+    }
+
+    /// Whether the MANIFEST shows that `count` entries are all of them. It may not know how many a table of
+    /// another engine has.
+    pub(crate) fn has_only(&self, count: u64) -> bool {
+        self.known.as_ref().is_some_and(|meta| meta.own && meta.entries == count)
     }
 
     pub(crate) fn properties(&self) -> Option<&Properties> {

@@ -1,6 +1,7 @@
 //! Streams of entries: reads tables past their damaged blocks, and merges several streams.
 
 use crate::entry::{is_in_tables, is_operand, is_pointer, oldest_seqno};
+use crate::error::Error;
 use crate::manifest::FileMeta;
 use esker_table::key::compare;
 use esker_table::{
@@ -8,10 +9,15 @@ use esker_table::{
 };
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 /// How many entries of a table are read at a time.
-const RUN_ENTRIES: usize = 256;
+const RUN_ENTRIES: usize = 16;
+
+/// How many damaged parts of a table are named.
+const MAX_PROBLEMS: usize = 16;
 
 /// One entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,6 +41,14 @@ pub(crate) fn value_among<'e>(entries: &'e [Entry], key: &[u8], seqno: SeqNo) ->
     of_key.find(|entry| [seqno, 0].contains(&entry.trailer.seqno())).map(|entry| &entry.value)
 }
 
+/// Fails if a read has only met a [shortage](Error::is_shortage). That says nothing about the table.
+pub(super) fn check_shortage(path: &Path, error: &TableError) -> Result<(), Error> {
+    let TableError::Io(source) = error else { return Ok(()) };
+    let source = source.raw_os_error().map_or_else(|| source.kind().into(), io::Error::from_raw_os_error);
+    let error = Error::io(path, "read", source);
+    if error.is_shortage() { Err(error) } else { Ok(()) }
+}
+
 /// The parts of `tombstones` that lie within the bounds of `table`.
 pub(crate) fn clip(tombstones: &Fragments, table: &FileMeta) -> Fragments {
     tombstones.clip(Some(&table.smallest), Some(&table.end()))
@@ -55,7 +69,7 @@ pub(crate) struct TableEntries {
     /// Entries outside of the bounds in this record do not count.
     bounds: Option<Arc<FileMeta>>,
     /// The damage that was skipped.
-    pub(crate) problems: Vec<String>,
+    pub(crate) problems: Vec<TableError>,
 }
 
 impl TableEntries {
@@ -69,7 +83,7 @@ impl TableEntries {
         let parts = usize::try_from(reader.properties().data_blocks).unwrap_or(usize::MAX);
         let mut problems = Vec::new();
         let points = reader.split_points(parts.clamp(1, 1 << 20)).unwrap_or_else(|error| {
-            problems.push(error.to_string());
+            problems.push(error);
             Vec::new()
         });
         TableEntries {
@@ -109,10 +123,10 @@ impl TableEntries {
         let to = self.points.get(self.part).cloned();
         let mut found = Vec::new();
         if let Err(error) = self.forward(from.as_deref(), to.as_deref(), &mut found) {
-            self.note(&error);
+            self.note(error);
             let mut rest = Vec::new();
             if let Err(error) = self.backward(from.as_deref(), to.as_deref(), found.last(), &mut rest) {
-                self.note(&error);
+                self.note(error);
             }
             found.extend(rest.into_iter().rev());
         }
@@ -122,10 +136,11 @@ impl TableEntries {
         self.queue.extend(found);
     }
 
-    fn note(&mut self, error: &TableError) {
-        let what = error.to_string();
-        if !self.problems.contains(&what) {
-            self.problems.push(what);
+    fn note(&mut self, error: TableError) {
+        // A table may have a million damaged blocks. Their first few say enough, but a shortage must be seen.
+        let has_room = self.problems.len() < MAX_PROBLEMS || check_shortage(Path::new(""), &error).is_err();
+        if has_room && self.problems.iter().all(|known| known.to_string() != error.to_string()) {
+            self.problems.push(error);
         }
     }
 
@@ -205,7 +220,7 @@ pub(crate) enum Stream {
 /// and kind. Drops an operand if another entry with the same key and sequence number already includes it, as
 /// a combined operand or a value does. A pointer stands for the put with its sequence number.
 pub(crate) struct Merge<'a> {
-    pub(crate) streams: Vec<Stream>,
+    streams: Vec<Stream>,
     /// Gets each entry first, and may drop it or change its kind.
     mend: &'a dyn Fn(Entry) -> Option<Entry>,
     heads: BinaryHeap<Reverse<Head>>,
@@ -229,6 +244,20 @@ impl<'a> Merge<'a> {
         let mut merge = Merge { streams, mend, heads: BinaryHeap::new(), last: None };
         (0..merge.streams.len()).for_each(|stream| merge.advance(stream));
         merge
+    }
+
+    /// Fails if a stream has skipped anything. All tables in `dir` were intact when they became streams.
+    pub(crate) fn check(&self, dir: &Path) -> Result<(), Error> {
+        for stream in &self.streams {
+            if let Stream::Table(entries) = stream
+                && let Some(problem) = entries.problems.first()
+            {
+                check_shortage(dir, problem)?;
+                let what = format!("a table changed or its device failed while it was read: {problem}");
+                return Err(Error::corruption(dir, 0, what));
+            }
+        }
+        Ok(())
     }
 
     fn advance(&mut self, stream: usize) {

@@ -2,9 +2,11 @@
 
 mod candidate;
 mod entries;
+mod sorter;
 
 pub(crate) use candidate::{Candidate, HIGHEST_ID};
 pub(crate) use entries::{Entry, Merge, Stream, TableEntries, clip, value_among};
+pub(crate) use sorter::{Appender, Scratch, Sorted};
 
 use crate::encryption::Keys;
 use crate::error::Result;
@@ -28,6 +30,15 @@ pub struct DamagedTable {
     pub kept: u64,
     /// How many entries it should have had, if known.
     pub entries: Option<u64>,
+    /// Whether all its entries and range deletes are known to be kept.
+    pub is_whole: bool,
+}
+
+impl DamagedTable {
+    /// A table of which nothing is left.
+    pub(crate) fn lost(path: PathBuf, what: String, entries: Option<u64>) -> DamagedTable {
+        DamagedTable { path, what: vec![what], kept: 0, entries, is_whole: false }
+    }
 }
 
 /// The intact entries of a damaged table, and its range tombstones.
@@ -35,8 +46,6 @@ pub(crate) struct Salvaged {
     /// Ascending.
     pub(crate) entries: Vec<Entry>,
     pub(crate) tombstones: Fragments,
-    /// Whether nothing is lost.
-    pub(crate) is_whole: bool,
 }
 
 impl Salvaged {
@@ -54,13 +63,13 @@ impl Salvaged {
         let name = FileName::Table(table.number);
         let candidate = Candidate::examine(env, dir, keys, name, table.number, formats, Some(table.clone()))?;
         let mut rewrite = Rewrite::default();
-        rewrite.add(&candidate)?;
+        // Without a bound, nothing is spilled.
+        rewrite.add(&candidate, &Scratch::new(env, dir, keys, usize::MAX, 0))?;
         let mut merge = Merge::new(rewrite.streams, &Some);
         let entries: Vec<Entry> =
             std::iter::from_fn(|| merge.next()).filter(|entry| table.contains(&entry.key)).collect();
-        // The entries come from a second reading, which may have ended early.
-        let is_whole = rewrite.damaged.is_empty() && entries.len() as u64 == table.entries;
-        Ok(Salvaged { entries, tombstones: Fragments::new(rewrite.tombstones), is_whole })
+        merge.check(dir)?;
+        Ok(Salvaged { entries, tombstones: Fragments::new(rewrite.tombstones) })
     }
 }
 
@@ -75,7 +84,7 @@ pub(crate) struct Rewrite {
 
 impl Rewrite {
     /// Adds a table, or the intact part of a damaged one.
-    pub(crate) fn add(&mut self, candidate: &Candidate) -> Result<()> {
+    pub(crate) fn add(&mut self, candidate: &Candidate, scratch: &Scratch) -> Result<()> {
         let mut what: Vec<String> = candidate.damage.clone().into_iter().collect();
         let known = candidate.known.as_ref();
         let bounds = known.filter(|meta| meta.clipped);
@@ -89,7 +98,10 @@ impl Rewrite {
                 };
                 self.tombstones.extend(inside.iter().map(counted));
             }
-            Some(Err(error)) => what.push(format!("its range deletes are lost ({error})")),
+            Some(Err(error)) => {
+                entries::check_shortage(&candidate.path, &error)?;
+                what.push(format!("its range deletes are lost ({error})"));
+            }
             None if known.is_some_and(|meta| meta.range_tombstones > 0) => {
                 what.push("its range deletes are lost".to_owned());
             }
@@ -102,12 +114,14 @@ impl Rewrite {
             }
             return Ok(());
         }
-        let found = candidate.salvaged(bounds, &mut what)?;
+        let has_tombstones = what.len() == usize::from(!candidate.is_intact());
+        let found = candidate.salvaged(bounds, scratch, &mut what)?;
         what.dedup();
-        let (kept, entries) = (found.len() as u64, candidate.entries());
+        let (kept, entries) = (found.len(), candidate.entries());
         let path = candidate.path.with_file_name(FileName::Table(candidate.number).to_string());
-        self.damaged.push(DamagedTable { path, what, kept, entries });
-        self.streams.push(Stream::Sorted(found.into_iter()));
+        let is_whole = has_tombstones && candidate.has_only(kept);
+        self.damaged.push(DamagedTable { path, what, kept, entries, is_whole });
+        self.streams.push(found.into_stream());
         Ok(())
     }
 }

@@ -2,7 +2,6 @@
 
 use super::backup_lag::BackupLag;
 use super::directory::Directory;
-use super::marks::Marks;
 use super::reader::Reader;
 use super::recovery::{Recovered, RecoveryReport};
 use super::reserve::Reserve;
@@ -48,7 +47,6 @@ pub(crate) struct Core {
     pub(crate) formats: Arc<FormatRegistry>,
     pub(crate) caches: Caches,
     pub(crate) locks: Locks,
-    pub(crate) marks: Marks,
     pub(crate) reserve: Reserve,
     pub(crate) compaction_rate: RateLimit,
     pub(crate) scrubber: Arc<Scrubber>,
@@ -231,13 +229,12 @@ impl Core {
         self.locks.surveys.wait_for_running();
     }
 
-    /// Removes the files of obsolete tables that no reader uses any more, and [marks](Marks) the others.
+    /// Removes the files of obsolete tables that no reader uses any more.
     pub(crate) fn remove_obsolete(&self) {
         let _survey = self.survey();
         if self.locks.table_keepers.load(Ordering::SeqCst) == 0 {
             self.remove_unused_tables();
         }
-        self.marks.update(&self.store);
     }
 
     fn remove_unused_tables(&self) {

@@ -7,7 +7,6 @@ mod core;
 pub(crate) mod descent;
 pub(crate) mod directory;
 mod disk_space;
-mod marks;
 mod open;
 pub(crate) mod openings;
 mod reader;

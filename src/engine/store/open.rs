@@ -14,7 +14,6 @@
 use super::core::{Caches, Core, Locks};
 use super::descent::Descent;
 use super::directory::{self, Directory, create_dir};
-use super::marks::Marks;
 use super::reader::Reader;
 use super::recovery::{Recovered, recovery_report};
 use super::reserve::Reserve;
@@ -224,7 +223,6 @@ fn assemble(
         snapshots: SnapshotList::new(move || clock.now_millis()),
         formats: registry,
         caches,
-        marks: Marks::default(),
         locks: Locks::default(),
         reserve: Reserve::new(reserve),
         compaction_rate: settings.compaction_rate.clone().unwrap_or_default(),

@@ -38,10 +38,14 @@ fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord {
         merge_operator: options.merge_operator.as_ref().map(|h| h.name().to_owned()),
         kind: options.kind.clone(),
         own: Chosen::of(options),
-        inherited: Chosen::default(),
-        overruled: Chosen::default(),
-        prefers_dict: false,
+        ..KeyspaceRecord::default()
     }
+}
+
+/// Adds the flags of a keyspace that this release creates.
+fn created(registry: &FormatRegistry, record: KeyspaceRecord) -> KeyspaceRecord {
+    let prefers_dict = registry.has_own_dict();
+    KeyspaceRecord { prefers_dict, notes_overruled: !prefers_dict, ..record }
 }
 
 /// What a builder specifies for one keyspace.
@@ -112,7 +116,7 @@ pub(super) fn first(settings: &Settings, registry: &FormatRegistry, name: &str) 
             KeyspaceRecord { own: Chosen::default(), inherited: record.own, ..record }
         }
     };
-    Ok(KeyspaceRecord { prefers_dict: registry.has_own_dict(), ..record })
+    Ok(created(registry, record))
 }
 
 /// Returns the MANIFEST record and the effective options for a new keyspace that is created with `options`.
@@ -126,7 +130,7 @@ pub(crate) fn create(
     name: &str,
     options: &KeyspaceOptions,
 ) -> Result<(KeyspaceRecord, KeyspaceOptions)> {
-    let mut record = KeyspaceRecord { prefers_dict: registry.has_own_dict(), ..record_of(name, options) };
+    let mut record = created(registry, record_of(name, options));
     let mut given = Given::by(settings, registry, name, Some(&record))?;
     let (Given::Own(hooks) | Given::Defaults(hooks)) = &mut given;
     hooks.filter = options.filter.clone().or(hooks.filter.take());
@@ -176,7 +180,15 @@ pub(super) fn reopen(
         let collector = defaults.collector.clone().filter(|_| names.collector == recorded.collector);
         own.collector = own.collector.take().or(collector);
     }
-    let mut record = recorded.clone();
+    let mut record = KeyspaceRecord { keeps_ages: false, ..recorded.clone() };
+    if let Given::Own(by_name) = &given
+        && !recorded.prefers_dict
+        && !recorded.notes_overruled
+    {
+        // Release 0.1.1 did not record what a call had set. So a wider limit counts as set by one.
+        record.overruled = recorded.narrower_among(&Chosen::of(by_name)).over(&recorded.overruled);
+        record.notes_overruled = true;
+    }
     if !settings.keep_changed_options {
         record.overruled = Chosen::default();
     }

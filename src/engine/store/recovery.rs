@@ -85,7 +85,7 @@ pub(crate) struct Recovered {
     /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for
     /// them.
     pub(super) has_times: bool,
-    /// Whether this opening changes the time to live or the FIFO limit of any keyspace.
+    /// Whether this opening narrows the time to live or the FIFO limit of any keyspace.
     pub(super) has_new_lifetimes: bool,
     limits: WriteLimits,
     /// How far the log is replayed.
@@ -164,9 +164,10 @@ impl Recovered {
             let (record, options) = recorded::reopen(settings, registry, &keyspace.record, &defaults)?;
             if !settings.read_only && record != keyspace.record {
                 set.change_record(id, record.clone());
-                self.has_new_lifetimes |= !record.has_same_lifetime(&keyspace.record);
+                self.has_new_lifetimes |= record.keeps_less_than(&keyspace.record);
             }
-            let gets_ttl = options.ttl.is_some() && keyspace.record.ttl().is_none();
+            let gets_ttl =
+                options.ttl.is_some() && keyspace.record.ttl().is_none() && !keyspace.record.keeps_ages;
             let mem = Arc::new(Memtable::new(self.limits.memtable_capacity(0)));
             let (version, ages) = (keyspace.version.clone(), keyspace.ages.clone());
             let state = KeyspaceState::new(id, record, options, tables.clone(), mem, version, ages);

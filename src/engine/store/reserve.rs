@@ -190,7 +190,8 @@ impl Reserve {
         self.delete_bytes.store(runs().map(deletes).sum(), Relaxed);
         let records = |run: &SortedRun| run.tables.len() as u64 * (RECORD_BYTES + 2 * key_bytes(run));
         let manifest = runs().map(records).sum::<u64>() + value_tables().count() as u64 * RECORD_BYTES;
-        self.file.set_floor(MIN_FLOOR + 2 * manifest + versions.len() as u64 * 2 * RECORD_BYTES);
+        let with_mirror = 2 * (manifest + versions.len() as u64 * RECORD_BYTES);
+        self.file.set_floor(MIN_FLOOR + 2 * with_mirror);
 
         self.file.allowed.store(0, Relaxed);
     }

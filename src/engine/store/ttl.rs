@@ -6,7 +6,7 @@
 //! | entries | their ages are in |
 //! |---|---|
 //! | in the log | the log: each commit to a keyspace with a time to live carries its time |
-//! | in tables, or written before their keyspace had a time to live | the MANIFEST |
+//! | in tables, or written before their keyspace had a time to live | the MANIFEST; tables repeat them for a repair |
 
 use super::core::Core;
 use crate::compaction::Expired;
@@ -113,12 +113,12 @@ pub(crate) fn change_ttl(
     let _pause = core.committer.pause();
     core.sync_log()?;
     let newest = core.committer.visible();
+    let (before, _) = keyspace.record_and_options();
+    let is_narrower = edit.record.as_ref().is_some_and(|record| record.keeps_less_than(&before));
+    let lifetimes_changed_after = is_narrower.then_some(newest);
     let record = |ages| {
-        let (edit, newest) = (VersionEdit::of(KeyspaceEdit { ages, ..edit }), Some(newest));
-        core.log_and_apply(
-            VersionEdit { last_seqno: newest, lifetimes_changed_after: newest, ..edit },
-            |_| (),
-        )
+        let edit = VersionEdit::of(KeyspaceEdit { ages, ..edit });
+        core.log_and_apply(VersionEdit { last_seqno: Some(newest), lifetimes_changed_after, ..edit }, |_| ())
     };
     keyspace.ttl_buckets.change_ttl(ttl, newest, || core.store.env.now_millis(), record)?;
     keyspace.show_ttl_buckets();

@@ -148,8 +148,7 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
     copy_log(core, &moment.segments, &moment.state, Recovery::Absolute, tmp)?;
     std_lock(&core.retention).for_a_copy().write(env, tmp, &moment.keys)?;
     key_file::save(env, tmp, &moment.keys)?;
-    let current = manifest::write_store(env, tmp, &moment.keys, &moment.state)?;
-    manifest::Bypassed::write_for(&moment.state, current, env, tmp, &moment.keys).map(drop)
+    manifest::write_store(env, tmp, &moment.keys, &moment.state).map(drop)
 }
 
 /// Copies a store that is opened read-only. Its MANIFEST may have fields that this version does not know, so
@@ -162,7 +161,7 @@ fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     std_lock(&core.retention).for_a_copy().write(env, tmp, &keys)?;
     key_file::save(env, tmp, &keys)?;
     let current = copy_manifest(core, env, tmp)?;
-    manifest::Bypassed::write_for(&state, current, env, tmp, &keys)?;
+    write_mirror(env, tmp, current)?;
     let numbers = wal::list(env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal);
     let segments = numbers.map(|number| Ok((number, len_of(env, &FileName::Wal(number).path(dir))?)));
     copy_log(core, &segments.collect::<Result<Vec<_>>>()?, &state, Recovery::TolerateTornTail, tmp)
@@ -179,6 +178,12 @@ pub(super) fn copy_manifest(core: &Core, target: &dyn Env, to: &Path) -> Result<
     }
     core.store.versions.verify_in(target, to).map_err(in_original(core))?;
     Ok(current)
+}
+
+/// Gives the copied MANIFEST `number` in `dir` its mirror.
+pub(super) fn write_mirror(env: &dyn Env, dir: &Path, number: u64) -> Result<()> {
+    let [manifest, mirror] = FileName::of_manifest(number).map(|name| name.path(dir));
+    copy(env, &manifest, len_of(env, &manifest)?, env, &mirror)
 }
 
 /// Copies segments, each given by its number and its length. Then reads the copies as an opening would.

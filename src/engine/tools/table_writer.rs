@@ -6,11 +6,10 @@ use crate::expiry::ExpiryTally;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{FileGuard, FileMeta, KeyspaceId, KeyspaceRecord, Pointers, Stamp};
-use crate::salvage::Entry;
+use crate::salvage::{Appender, Entry};
 use crate::{Error, Result};
 use esker_format_block::BlockFormat;
 use esker_table::{Fragments, TableError, TableFormat, WriteOptions};
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -101,19 +100,5 @@ impl Output<'_> {
                 return Ok(tables);
             }
         }
-    }
-}
-
-/// Writes the output of a table's writer to the file.
-struct Appender<'a>(&'a mut TableOutput);
-
-impl io::Write for Appender<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.append(bytes)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

@@ -120,6 +120,7 @@ pub(super) fn verify(core: &Core, wanted: impl Fn(u64) -> bool) -> Result<Verify
         }
     }
     report.note(core.store.versions.verify())?;
+    report.note(core.store.versions.verify_mirror())?;
     report.note(key_file::verify(&*core.store.env, &core.store.dir, core.store.keys()))?;
     let log = verify_log(core);
     report.log_records = report.note(log)?.map_or(0, |replay| replay.records);

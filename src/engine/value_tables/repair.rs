@@ -8,10 +8,10 @@ use crate::Result;
 use crate::entry::Entry as Decoded;
 use crate::fs::filename::FileName;
 use crate::manifest::{AddedFile, FileGuard, FileMeta, KeyspaceEdit, Pointers};
-use crate::salvage::{Candidate, DamagedTable, Entry, value_among};
+use crate::salvage::{Candidate, DamagedTable, Entry, Scratch, Sorted};
 use esker_table::{Slice, Trailer};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The value tables that exist or that are pointed into.
@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(crate) struct ValueRepair {
     intact: BTreeMap<u64, Arc<FileMeta>>,
     /// The intact entries of the others, ascending.
-    salvaged: BTreeMap<u64, Vec<Entry>>,
+    salvaged: BTreeMap<u64, Sorted>,
     /// The files that exist, with their numbers.
     pub(crate) names: Vec<(u64, FileName)>,
     pub(crate) damaged: Vec<DamagedTable>,
@@ -32,6 +32,7 @@ impl ValueRepair {
         known: impl Iterator<Item = &'k Arc<FileMeta>>,
         dir: &Path,
         now: u64,
+        scratch: &Scratch,
     ) -> Result<ValueRepair> {
         let mut needed: BTreeSet<u64> = known.flat_map(|table| table.pointers.tables()).collect();
         for properties in candidates.values().filter_map(Candidate::properties) {
@@ -53,20 +54,24 @@ impl ValueRepair {
             if let Some(meta) = sound.and_then(|c| c.known.clone().or_else(|| described(c))) {
                 values.intact.insert(number, meta);
             } else if needed.contains(&number) {
-                values.add_damaged(number, candidate.as_ref(), dir)?;
+                values.add_damaged(FileName::Table(number).path(dir), candidate.as_ref(), scratch)?;
             }
         }
         Ok(values)
     }
 
-    fn add_damaged(&mut self, number: u64, candidate: Option<&Candidate>, dir: &Path) -> Result<()> {
-        let damage = candidate.map_or(Some("it is missing".to_owned()), |c| c.damage.clone());
-        let mut what = Vec::from_iter(damage);
-        let salvaged = candidate.map_or(Ok(Vec::new()), |c| c.salvaged(None, &mut what))?;
+    fn add_damaged(&mut self, path: PathBuf, candidate: Option<&Candidate>, scratch: &Scratch) -> Result<()> {
+        let Some(candidate) = candidate else {
+            self.damaged.push(DamagedTable::lost(path, "it is missing".to_owned(), None));
+            return Ok(());
+        };
+        let mut what = Vec::from_iter(candidate.damage.clone());
+        let salvaged = candidate.salvaged(None, scratch, &mut what)?;
         what.dedup();
-        let (path, entries) = (FileName::Table(number).path(dir), candidate.and_then(Candidate::entries));
-        self.damaged.push(DamagedTable { path, what, kept: salvaged.len() as u64, entries });
-        self.salvaged.insert(number, salvaged);
+        let kept = salvaged.len();
+        let is_whole = candidate.has_only(kept);
+        self.damaged.push(DamagedTable { path, what, kept, entries: candidate.entries(), is_whole });
+        self.salvaged.insert(candidate.number, salvaged);
         Ok(())
     }
 
@@ -76,17 +81,18 @@ impl ValueRepair {
     }
 
     /// Replaces a pointer into a damaged or missing value table by its value. `None` if the value is lost.
-    pub(crate) fn mend(&self, entry: Entry) -> Option<Entry> {
+    pub(crate) fn mend(&self, entry: Entry) -> Result<Option<Entry>> {
         let (to, expires_at) = match Decoded::decode(entry.trailer, &entry.value) {
             Some(Decoded::Pointer { to, expires_at }) if !self.intact.contains_key(&to.table) => {
                 (to, expires_at)
             }
-            _ => return Some(entry),
+            _ => return Ok(Some(entry)),
         };
         let seqno = entry.trailer.seqno();
-        let value = value_among(self.salvaged.get(&to.table)?, &entry.key, seqno)?;
+        let Some(values) = self.salvaged.get(&to.table) else { return Ok(None) };
+        let Some(value) = values.value(&entry.key, seqno)? else { return Ok(None) };
         let (kind, stored) = Decoded::Value { bytes: &value[..], expires_at }.encode();
-        Some(Entry { trailer: Trailer::new(seqno, kind), value: Slice::copy_from(&stored), ..entry })
+        Ok(Some(Entry { trailer: Trailer::new(seqno, kind), value: Slice::copy_from(&stored), ..entry }))
     }
 
     /// Adds the value tables that the tables of `edit` point into.

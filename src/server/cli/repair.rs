@@ -1,7 +1,7 @@
 //! `esker repair`: restores a damaged store from its intact files.
 
-use super::failure::{Failure, RunResult};
-use super::output::finish_with;
+use super::failure::{Failure, Outcome, RunResult};
+use super::output::print_line;
 use super::progress;
 use super::store::Location;
 use clap::Args;
@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
 /// Restore a damaged store from its intact files, and report what is lost. Deletes nothing: files that the
-/// repaired store does not need are moved aside. An intact store is not changed.
+/// repaired store does not need are moved aside. An intact store is not changed. Exits with 1 if data may be
+/// lost.
 #[derive(Args)]
 pub(crate) struct Repair {
     #[command(flatten)]
@@ -33,7 +34,8 @@ impl Repair {
         }
         let report = esker::repair(&self.location.db, self.location.keys.repair_options())?;
         spinner.finish_and_clear();
-        finish_with(if self.json { object(&report).to_string() } else { report.to_string() })
+        print_line(if self.json { object(&report).to_string() } else { report.to_string() })?;
+        Ok(if report.has_losses { Outcome::Negative } else { Outcome::Done })
     }
 }
 
@@ -85,6 +87,7 @@ fn object(report: &RepairReport) -> Value {
     );
     json!({
         "intact": report.is_intact(),
+        "has_losses": report.has_losses,
         "manifest": report.manifest,
         "tables_kept": report.tables_kept,
         "tables_rewritten": report.tables_rewritten,

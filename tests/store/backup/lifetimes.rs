@@ -35,7 +35,7 @@ fn warnings(backed: &Backed, until: Until) -> Vec<RestoreWarning> {
 }
 
 #[test]
-fn the_warning_names_the_generation_that_has_the_state_before_the_change() {
+fn a_restore_ends_before_the_change_unless_a_later_generation_is_chosen() {
     let changes: [fn(Backed) -> Backed; 4] = [
         |backed| change(backed, brief()),
         |backed| change(backed, fifo()),
@@ -51,8 +51,12 @@ fn the_warning_names_the_generation_that_has_the_state_before_the_change() {
         backed.put("later").unwrap();
 
         let changed = [RestoreWarning::LifetimesChanged { seqno: 2, generation: Some(1) }];
-        assert_eq!(warnings(&backed, Until::Seqno(2)), changed);
-        for until in [Until::Seqno(1), Until::Seqno(3), Until::End] {
+        let restored =
+            backed.backups().restore_until(None, Until::Seqno(2), builder(&backed.env), "unchosen").unwrap();
+        assert_eq!((restored.generation.number, restored.seqno), (1, 2));
+        backed.env.advance(Duration::from_secs(1));
+        assert_eq!(contents(&builder(&backed.env).open("unchosen").unwrap()), before);
+        for until in [Until::Seqno(1), Until::Seqno(2), Until::Seqno(3), Until::End] {
             assert_eq!(warnings(&backed, until), []);
         }
         let from = |generation, to| {
@@ -65,17 +69,27 @@ fn the_warning_names_the_generation_that_has_the_state_before_the_change() {
 }
 
 #[test]
-fn a_restore_warns_also_if_the_state_before_the_change_is_missing() {
+fn a_restore_fails_if_the_state_before_the_change_is_missing() {
     let backed = Backed::new(ContinuousOptions::new());
     backed.db.ingest(|writer| writer.put("k", "v")).unwrap();
     let (seqno, backed) = (backed.db.seqno(), change(backed, brief()));
     backed.wait();
-    let changed = [RestoreWarning::LifetimesChanged { seqno, generation: None }];
-    assert_eq!(warnings(&backed, Until::Seqno(seqno)), changed);
+    let refused = backed.report(Until::Seqno(seqno)).unwrap_err();
+    assert!(refused.to_string().contains("was narrowed after the write"), "{refused}");
 }
 
 #[test]
-fn a_restore_warns_also_if_a_power_loss_took_the_last_writes_before_the_change() {
+fn a_restore_keeps_a_limit_that_was_widened_after_its_last_write() {
+    let backed = change(Backed::new(ContinuousOptions::new()), KeyspaceOptions::new().ttl(HOUR));
+    backed.put("k").unwrap();
+    let backed = change(backed, KeyspaceOptions::new().no_ttl());
+    backed.wait();
+    backed.backups().restore_until(None, Until::Seqno(1), builder(&backed.env), "wide").unwrap();
+    assert_eq!(builder(&backed.env).open("wide").unwrap().options().ttl, None);
+}
+
+#[test]
+fn a_restore_ends_before_the_change_also_if_a_power_loss_took_the_last_writes_before_the_change() {
     for is_read_only in [false, true] {
         let env = SimEnv::new();
         let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
@@ -87,18 +101,19 @@ fn a_restore_warns_also_if_a_power_loss_took_the_last_writes_before_the_change()
         let env = env.power_loss(CrashMode::LoseAll);
         let db = builder(&env).read_only(is_read_only).open("store").unwrap();
         assert_eq!(db.backup(bucket.place()).unwrap().generation.seqno, 1);
-        let warnings = |seqno, to| {
+        let generation = |seqno, to| {
             opened(&env, &bucket)
                 .restore_until(None, Until::Seqno(seqno), builder(&env), to)
                 .unwrap()
-                .warnings
+                .generation
+                .number
         };
-        assert_eq!(warnings(1, "one"), [RestoreWarning::LifetimesChanged { seqno: 1, generation: Some(1) }]);
+        assert_eq!(generation(1, "one"), 1);
         if !is_read_only {
             // This write takes the number of the lost one, and follows the change.
             db.put("later", "v").unwrap();
             assert_eq!(db.backup(bucket.place()).unwrap().generation.seqno, 2);
-            assert_eq!(warnings(2, "two"), []);
+            assert_eq!(generation(2, "two"), 3);
         }
     }
 }

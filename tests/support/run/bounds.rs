@@ -17,16 +17,15 @@ const POOL_PATIENCE: Duration = Duration::from_secs(60);
 pub(super) const TABLE_OVERHEAD: u64 = 2048;
 
 /// The descriptors that a store may hold beside those of its tables, feeds and log.
-const OWN_DESCRIPTORS: u64 = 4;
+const OWN_DESCRIPTORS: u64 = 5;
 
 /// The most segments of the log that wait open for their sync.
 const OPEN_SEGMENTS: u64 = 64;
 
 /// A failure may leave these small files. Their next writing replaces them.
-const SIDE_FILES: [&str; 8] = [
+const SIDE_FILES: [&str; 7] = [
     "KEYS.tmp",
     "KEYS.copy.tmp",
-    "BYPASSED.tmp",
     "CHANGES.tmp",
     "CHECKSUMS.tmp",
     "SCRUB.tmp",
@@ -130,10 +129,10 @@ impl World {
     /// The directory must have the live tables and no leftover files.
     pub(super) fn check_files(&self) -> Check {
         let live: u64 = self.db()?.stats().keyspaces.iter().map(tables).sum();
-        let found = [".sst", ".tmp", ".spill", "MANIFEST"].map(|part| self.files_with(part).0);
+        let found = [".sst", ".tmp", ".spill", "MANIFEST", ".mirror"].map(|part| self.files_with(part).0);
         let of_side_files = SIDE_FILES.iter().map(|name| self.files_with(name).0).sum();
         ensure!(
-            !self.is_undisturbed() || found == [live, of_side_files, 0, 1],
+            !self.is_undisturbed() || found == [live, of_side_files, 0, 1, 1],
             "{live} tables are live, but the disk holds {:?}",
             self.env.files()
         );

@@ -145,7 +145,6 @@ impl World {
                     noted.extend(entries.into_iter().map(|entry| Noted { seqno: seqno(&entry), ..entry }));
                 }
                 (None, false) => {}
-                (None, true) if open.is_repaired => return Ok(()),
                 (got, wanted) => {
                     let got = got.is_some();
                     return wrong!("table {}: collected {got}, collector {wanted}", table.number);

@@ -37,8 +37,6 @@ pub(super) struct Open {
     pub(super) had_expiries: bool,
     /// Whether it ever had a FIFO limit. Then values are missing that a fold would have carried.
     pub(super) had_limit: bool,
-    /// Whether it may have tables that do not name their keyspace.
-    pub(super) was_bare: bool,
     /// The shortest time to live that it ever had.
     pub(super) least_ttl: u64,
     /// The most bytes that one of its entries may take in a table.
@@ -50,8 +48,6 @@ pub(super) struct Open {
     pub(super) is_recorded: bool,
     /// Whether a call has changed its options. They may then win over those of the builder.
     is_tuned: bool,
-    /// Whether a repair may have written tables without the collector.
-    pub(super) is_repaired: bool,
     /// Whether its creation or its drop has failed, so that it may not exist.
     pub(super) is_in_doubt: bool,
     /// The name of its last renaming, which may have failed.
@@ -82,7 +78,6 @@ impl Open {
         };
         let coding = |choice: &KeyspaceChoice| (choice.format, choice.block, choice.compression);
         self.is_recoded |= coding(&choice) != coding(&self.choice);
-        self.was_bare |= choice.is_bare();
         self.least_ttl = self.least_ttl.min(choice.live_seconds().unwrap_or(u64::MAX));
         self.had_limit |= self.liberties.evicts;
 
@@ -109,7 +104,6 @@ impl World {
             name: NAMES[keyspace].into(),
             fold: choice.hook == Hook::Fold,
             map: Rc::default(),
-            removed: Rc::default(),
         };
         self.history.define(keyspace, Some(tree.clone()), choice.log);
         self.state.trees[keyspace] = Some(tree);
@@ -123,14 +117,12 @@ impl World {
             is_recoded: false,
             had_expiries: false,
             had_limit: false,
-            was_bare: false,
             least_ttl: u64::MAX,
             largest_entry: 0,
             longest_key: 0,
             written_bytes: 0,
             is_recorded: false,
             is_tuned: false,
-            is_repaired: false,
             is_in_doubt: true,
             new_name: None,
             names: vec![NAMES[keyspace].into()],
@@ -158,12 +150,7 @@ impl World {
                 "{} has the options {found}, not {wanted}",
                 tree.name
             );
-            ensure!(
-                open.is_repaired || handle.kind() == open.choice.kind,
-                "{} has the kind {}",
-                tree.name,
-                handle.kind()
-            );
+            ensure!(handle.kind() == open.choice.kind, "{} has the kind {}", tree.name, handle.kind());
             (open.liberties, open.least_limit) = (open.choice.liberties(), open.choice.most_bytes());
             (open.id, open.is_recorded, open.handle) = (handle.id(), are_recorded, Some(handle));
         }

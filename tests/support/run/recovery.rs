@@ -1,23 +1,20 @@
 //! Finds out in which state a crash, a failure or a repair has left the store.
 
-use super::halt::{Check, ensure, ok, refused, wrong};
-use super::keyspaces::Open;
+use super::halt::{Check, ensure, ok, refused};
 use super::liberties::entries;
 use super::life::Left;
 use super::{DIR, World};
 use crate::bare::Bare;
-use crate::data::KEYSPACES;
 use crate::history::{Entry, Path, Promise, Search};
-use crate::model::{Gone, Map, State, Tree, became};
+use crate::model::{Map, State, Tree, became};
 use crate::op::{Reopen, Trouble};
-use crate::settings::{Hook, Workers, any_key};
+use crate::settings::any_key;
 use crate::tally::{call, count, set};
 use esker::testing::Fault;
 use esker::tools::{self, RepairOptions, RepairReport};
-use esker::{Db, Env, Error, Keyspace};
+use esker::{Db, Env, Error};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
 
 impl World {
@@ -80,18 +77,14 @@ impl World {
 
     pub(super) fn repair(&mut self, loses_manifest: bool, how: Reopen) -> Check {
         self.reader = None;
-        let is_settled =
-            self.history.is_safe() && !self.has_failed() && self.store.workers == Workers::Stepped;
         self.shut(how)?;
         // A repair takes a failed read for a bad sector, and gives up what it held. The suite `faults` tests
         // that.
         if matches!(self.trouble, Some(Trouble::At(_, Fault::Io) | Trouble::From(_, Fault::Io))) {
             return self.open_again();
         }
-        let needs_manifest = self.keyspaces().any(|(_, open, _)| open.needs_manifest(self.state.now));
-        // After a failure, only the MANIFEST knows which of the tables count.
-        let are_tables_live = self.left == Left::Closed || (self.left == Left::Killed && is_settled);
-        if !loses_manifest || needs_manifest || !are_tables_live {
+        // An opening that was cut short may have acted on an edit that the mirror lacks.
+        if !loses_manifest || !matches!(self.left, Left::Closed | Left::Killed) {
             let report = self.run_repair()?;
             ensure!(
                 report.is_intact() || self.left == Left::Torn,
@@ -129,35 +122,10 @@ impl World {
         ok("repair", call!(tools::repair(DIR, options)))
     }
 
-    /// Repairs a store without a MANIFEST. A keyspace without tables loses its definition, and a renamed one
-    /// its new name.
+    /// Repairs a store without a MANIFEST. Its mirror leaves nothing in doubt, so the model stays as it is.
     pub(super) fn rebuild(&mut self) -> Check {
-        self.run_repair()?;
-        let db = ok("open the repaired store", self.store.builder(&self.env).read_only(true).open(DIR))?;
-        for number in 0..KEYSPACES {
-            let (Some(open), Some(tree)) = (&mut self.open[number], &mut self.state.trees[number]) else {
-                continue;
-            };
-            match db
-                .keyspaces()
-                .iter()
-                .flat_map(|name| db.keyspace(name))
-                .find(|handle| handle.id() == open.id)
-            {
-                Some(handle) => {
-                    tree.name = handle.name().into();
-                    if open.had_limit || open.liberties.filter {
-                        revive(tree, &handle, &mut self.gone)?;
-                    }
-                    open.choice.log = handle.options().log;
-                    (open.is_recorded, open.is_repaired) = (false, true);
-                    self.history.define(number, Some(tree.clone()), open.choice.log);
-                }
-                None if tree.map.is_empty() => self.undefine(number),
-                None => return wrong!("the repair has lost keyspace {number}"),
-            }
-        }
-        self.history.restart(&self.state);
+        let report = self.run_repair()?;
+        ensure!(!report.has_losses || self.trouble.is_some(), "the repair from a mirror says: {report}");
         self.journal.repaired();
         self.left = Left::Torn;
         match self.env.remove_dir_all(format!("{DIR}/lost").as_ref()) {
@@ -165,25 +133,4 @@ impl World {
             _ => Ok(()),
         }
     }
-}
-
-impl Open {
-    /// Only the MANIFEST knows the keyspace of a bare table, the ages of entries, and which parts of a value
-    /// a limit has taken.
-    fn needs_manifest(&self, now: u64) -> bool {
-        self.was_bare
-            || self.least_ttl <= now
-            || (self.had_limit && matches!(self.choice.hook, Hook::Fold | Hook::Operator))
-    }
-}
-
-/// A repair may bring back the latest value of a key that a limit or a filter has removed, but no older one.
-fn revive(tree: &mut Tree, repaired: &Keyspace, gone: &mut Gone) -> Check {
-    for (key, held) in tree.removed.iter() {
-        if !tree.map.contains_key(key) && repaired.contains_key(key)? {
-            gone.remove(&held.newest().value.number);
-            Rc::make_mut(&mut tree.map).insert(key.clone(), held.as_written());
-        }
-    }
-    Ok(())
 }

@@ -182,6 +182,7 @@ impl Store {
             visible: self.seqno,
             now_millis: self.now_millis,
             expired: self.expired(),
+            ages: Default::default(),
             stop: &self.stop,
             between: None,
             threads: 1 + self.seqno as usize % 3,

@@ -60,6 +60,8 @@ fn everything() -> VersionEdit {
         inherited: Chosen::of(&KeyspaceOptions::new().no_ttl().compaction(CompactionStrategy::tiered())),
         overruled: Chosen::of(&KeyspaceOptions::new().block_bytes(512)),
         prefers_dict: true,
+        notes_overruled: true,
+        keeps_ages: true,
     };
     VersionEdit {
         next_file: Some(301),

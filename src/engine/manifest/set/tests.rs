@@ -156,7 +156,7 @@ fn debris_is_what_nothing_names() {
     assert_eq!(set.with_state(|s| s.obsolete.clone()), BTreeSet::new());
     let left: Vec<FileName> = files(dir.path()).into_iter().collect();
     assert_eq!(
-        left.iter().filter(|n| !matches!(n, FileName::Manifest(_))).collect::<Vec<_>>(),
+        left.iter().filter(|n| n.manifest().is_none()).collect::<Vec<_>>(),
         [&FileName::Current, &FileName::Wal(wal), &FileName::Table(kept)]
     );
 }

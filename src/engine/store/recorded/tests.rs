@@ -253,3 +253,21 @@ fn a_store_of_the_first_release_has_the_defaults_and_stays_one_until_it_has_opti
     assert_eq!((features(dir.path()), said(&db, "default")), (1, "format block, ttl 5s".to_owned()));
     assert_eq!(db.keyspace("new").unwrap().options().format.at(0), "dict");
 }
+
+/// Release 0.1.1 recorded the time to live that a call had set, but not that it overruled the builder's.
+#[test]
+fn a_builder_does_not_shorten_the_time_to_live_that_an_early_release_has_recorded() {
+    use crate::manifest::{KeyspaceEdit, KeyspaceRecord, VersionEdit, VersionSet};
+    let dir = tempfile::tempdir().unwrap();
+    let own = crate::options::Chosen::of(&ttl(7));
+    let record = KeyspaceRecord { name: "default".to_owned(), log: true, own, ..KeyspaceRecord::default() };
+    let edit = VersionEdit::of(KeyspaceEdit { id: 0, record: Some(record), ..KeyspaceEdit::default() });
+    let (env, first) = (std::sync::Arc::new(crate::LocalEnv), VersionEdit { next_keyspace: Some(1), ..edit });
+    VersionSet::create(env, dir.path(), &crate::encryption::Keys::NONE, first).unwrap();
+    // The command line gives no options, and must not settle the question.
+    Db::open(dir.path()).unwrap().close().unwrap();
+    let opened_with = |seconds| {
+        Db::builder().keyspace_options("default", ttl(seconds)).open(dir.path()).unwrap().options().ttl
+    };
+    assert_eq!([1, 1, 3].map(opened_with), [7, 7, 3].map(|seconds| ttl(seconds).ttl));
+}

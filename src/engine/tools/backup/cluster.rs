@@ -67,7 +67,7 @@ impl ClusterBackup {
             return Err(Error::invalid("node", "give a name of letters and digits"));
         }
         let mut files = Files::new();
-        for (name, len) in source.files().into_iter().filter(|(name, _)| name != UNFINISHED_CHECKPOINT) {
+        for (name, len) in source.files().into_iter().filter(|(name, _)| is_backed_up(name)) {
             let path = Path::new(node).join(&name);
             if !is_file_name(&name) {
                 let what = "this version knows no such file of a store; use a newer Esker".to_owned();
@@ -196,4 +196,9 @@ fn table_number(piece: &Stored) -> Option<u64> {
         FileName::Table(number) => Some(number),
         _ => None,
     }
+}
+
+/// Whether a backup takes this file of a checkpoint. A restore makes the mirror from the MANIFEST.
+fn is_backed_up(name: &str) -> bool {
+    name != UNFINISHED_CHECKPOINT && !matches!(FileName::parse(name), Some(FileName::Mirror(_)))
 }

@@ -20,7 +20,7 @@ use super::storage::Storage;
 use crate::api::Db;
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
-use crate::fs::filename::{BYPASSED, CHANGES, CURRENT, FileName, KEY_FILES};
+use crate::fs::filename::{CHANGES, CURRENT, FileName, KEY_FILES};
 use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::fs::{Env, foreign};
 use crate::key_file;
@@ -263,11 +263,6 @@ impl Run<'_> {
         for name in [FileName::Manifest(current).to_string(), CURRENT.to_owned()] {
             let pieces = self.add_scratch(&name)?;
             self.files.insert(name, pieces);
-        }
-        // A restore makes this file from the MANIFEST, unless it would need a key for that.
-        if keys.is_encrypted() && manifest::Bypassed::write_for(state, current, &self.scratch, dir, keys)? {
-            let pieces = self.add_scratch(BYPASSED)?;
-            self.files.insert(BYPASSED.to_owned(), pieces);
         }
         debug_assert!(
             state.files().all(|file| self.files.contains_key(&file.name().to_string())),

@@ -24,7 +24,9 @@ pub enum Until {
     /// No write after this sequence number. A commit comes whole or not at all.
     ///
     /// Changes of keyspaces, options and keys have no number. The result has those before the next write,
-    /// and [warns](RestoreWarning::LifetimesChanged) of one that can remove entries.
+    /// but ends before one that narrows a time to live or a FIFO limit. If the backups lack that state, the
+    /// restore fails. Only a generation that you choose can [bring](RestoreWarning::LifetimesChanged) such a
+    /// limit.
     ///
     /// A restored store uses the later numbers again. For a number from before that restore, call
     /// [`Backups::restore_history`].

@@ -12,11 +12,11 @@ use super::catalog::Files;
 use super::digest::Content;
 use super::pool::{Pool, Stored, is_file_name};
 use crate::error::{Error, Result};
-use crate::fs::filename::{CURRENT, FileName, KEY_FILES, LOCK, LOST_AND_FOUND, STORE_ORIGIN};
+use crate::fs::filename::{CURRENT, FileName, LOCK, LOST_AND_FOUND, STORE_ORIGIN};
 use crate::fs::{self, Env, LockMode, foreign};
-use crate::manifest::Bypassed;
 use crate::store::descent::Parent;
 use crate::store::directory::{self, UNFINISHED_RESTORE, create_dir, is_half_restored};
+use crate::tools::checkpoint::write_mirror;
 use std::io;
 use std::path::Path;
 
@@ -93,11 +93,8 @@ fn fill(pool: &Pool, files: &Files, dir: &Path, current: &str) -> Result<()> {
         }
         pool.copy_out(pieces, env, &path)
     })?;
-    let is_encrypted = files.contains_key(KEY_FILES[0]);
-    for name in files.keys() {
-        if !is_encrypted && let Some(FileName::Manifest(number)) = FileName::parse(name) {
-            Bypassed::write_from_manifest(env, dir, number)?;
-        }
+    for number in files.keys().filter_map(|name| FileName::parse(name)?.manifest()) {
+        write_mirror(env, dir, number)?;
     }
     sync(env, dir)
 }
@@ -118,7 +115,8 @@ fn fill_and_replay(pool: &Pool, files: &Files, to: &Path, replay: Replay<'_>) ->
     }
     fill(pool, files, dir, CURRENT)?;
     let parent = replay(dir)?;
-    for name in names_in(env, dir)?.iter().filter(|name| is_file_name(name)) {
+    let is_mirror = |name: &str| matches!(FileName::parse(name), Some(FileName::Mirror(_)));
+    for name in names_in(env, dir)?.iter().filter(|name| is_file_name(name) || is_mirror(name)) {
         let path = to.join(if name == CURRENT { UNFINISHED_RESTORE } else { name });
         env.rename(&dir.join(name), &path).map_err(|error| Error::io(&path, "create", error))?;
     }

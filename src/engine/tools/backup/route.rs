@@ -128,6 +128,7 @@ impl Search<'_> {
     fn along(&self, tip: usize) -> Result<Route> {
         let timelines = &self.lineage.timelines;
         let (index, state) = self.state_along(tip).ok_or_else(too_early)?;
+        let state = self.before_later_limits(&timelines[index], state)?;
         let mut route = self.route_to(&timelines[index], &state)?;
         route.warnings = self.doubts(&timelines[index], &state);
         if !self.is_before_forks(tip, index, &state) {
@@ -151,6 +152,22 @@ impl Search<'_> {
             route.warnings.extend(parent.lost_end().filter(|_| went_further));
         }
         Ok(route)
+    }
+
+    /// Replaces a state whose limits were narrowed after the chosen write. They could remove its entries.
+    fn before_later_limits(&self, timeline: &Timeline, state: Point) -> Result<Point> {
+        let seqno = self.limit.seqno;
+        let Some(base) = timeline.base_of(&state).filter(|base| base.is_narrowed_after(seqno)) else {
+            return Ok(state);
+        };
+        timeline.state_with_own_limits(seqno).ok_or_else(|| {
+            let number = base.generation.number;
+            let what = format!(
+                "a time to live or a FIFO limit was narrowed after the write {seqno}, and the backups lack the \
+                 state before that; choose an earlier write, or generation {number} for the new limit"
+            );
+            Error::invalid("until", what)
+        })
     }
 
     /// Whether the `state` of the timeline `index` is surely the moment that the line up to `tip` had.

@@ -16,8 +16,15 @@ pub(super) struct Entry {
     /// clock.
     pub(super) count: u64,
     pub(super) archive: Option<u128>,
-    /// Whether a time to live or a FIFO limit was changed after its last write.
+    /// Whether a time to live or a FIFO limit was narrowed after its last write.
     pub(super) has_new_lifetimes: bool,
+}
+
+impl Entry {
+    /// Whether it ends with the write `seqno`, and has a limit that did not apply at that write.
+    pub(super) fn is_narrowed_after(&self, seqno: SeqNo) -> bool {
+        self.has_new_lifetimes && self.generation.seqno == seqno
+    }
 }
 
 /// A generation, or the commits of a chunk.
@@ -170,15 +177,22 @@ impl Timeline {
         }
     }
 
-    /// Tells if a restore from the generation `number` to the write `seqno` has a change of lifetimes from
-    /// after that write. The sequence number cannot say whether that is wanted.
+    /// Tells if a restore from the generation `number` to the write `seqno` has a limit that was narrowed
+    /// after that write.
     pub(super) fn doubt_lifetimes(&self, number: u64, seqno: SeqNo) -> Option<RestoreWarning> {
-        let has_change = |entry: &Entry| entry.has_new_lifetimes && entry.generation.seqno == seqno;
-        self.entries.iter().find(|entry| entry.generation.number == number && has_change(entry))?;
-        let states = self.points.values().filter(|point| (point.first..=point.last).contains(&seqno));
-        let bases = states.filter_map(|point| self.base_of(&Point { last: seqno, ..*point }));
-        let generation = bases.filter(|base| !has_change(base)).map(|base| base.generation.number).max();
-        Some(RestoreWarning::LifetimesChanged { seqno, generation })
+        self.entries
+            .iter()
+            .find(|entry| entry.generation.number == number && entry.is_narrowed_after(seqno))?;
+        let base = self.state_with_own_limits(seqno).and_then(|state| self.base_of(&state));
+        Some(RestoreWarning::LifetimesChanged { seqno, generation: base.map(|base| base.generation.number) })
+    }
+
+    /// The last state that ends with the write `seqno`, and has no limit that was narrowed after it.
+    pub(super) fn state_with_own_limits(&self, seqno: SeqNo) -> Option<Point> {
+        let points = self.points.values().filter(|point| (point.first..=point.last).contains(&seqno));
+        let states = points.map(|point| Point { last: seqno, ..*point });
+        let is_fit = |state: &Point| self.base_of(state).is_some_and(|base| !base.is_narrowed_after(seqno));
+        states.filter(is_fit).max_by_key(|state| state.source)
     }
 
     /// Says why `state` may not be what the store had at the time of the limit.

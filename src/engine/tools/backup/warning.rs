@@ -61,8 +61,8 @@ pub enum RestoreWarning {
     },
     /// A key was given, but the store was not encrypted at that moment. It opens without the key.
     NotEncrypted,
-    /// A time to live or a FIFO limit was changed between the chosen write and the next. The store has the
-    /// new one, and may lack entries that the old one kept.
+    /// The chosen generation has a time to live or a FIFO limit that was narrowed after the chosen write.
+    /// The store may lack entries that the old one kept.
     LifetimesChanged {
         /// That write.
         seqno: u64,

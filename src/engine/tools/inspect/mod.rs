@@ -190,7 +190,7 @@ pub(crate) fn inspect_in(
     // If the header of a log is damaged, the file's name tells its kind and its number.
     let log = peek_header(&head).or(match name {
         Some(FileName::Wal(number)) => Some((LogKind::Wal, number)),
-        Some(FileName::Manifest(number)) => Some((LogKind::Manifest, number)),
+        Some(FileName::Manifest(number) | FileName::Mirror(number)) => Some((LogKind::Manifest, number)),
         _ => None,
     });
     // An adopted segment is both.

@@ -1,13 +1,13 @@
-//! [`Knowledge`]: what can still be read from the MANIFEST of a store under repair.
+//! [`Knowledge`]: what can still be read from the MANIFEST of a store under repair, and from its mirror.
 
 use crate::encryption::Keys;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{
-    self, Bypassed, DecodeError, FileMeta, KeyspaceId, KeyspaceRecord, StoreState, VersionEdit,
+    self, Ages, Bypassed, DecodeError, FileMeta, KeyspaceId, KeyspaceRecord, Loaded, StoreState, VersionEdit,
 };
 use crate::options::Recovery;
-use crate::record::{LogKind, Salvage};
+use crate::record::{LogEnd, LogKind, Salvage};
 use crate::salvage::HIGHEST_ID;
 use crate::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +19,11 @@ use std::sync::Arc;
 pub(super) struct Knowledge {
     /// What is wrong with CURRENT and the MANIFEST.
     pub(super) problems: Vec<String>,
-    /// The complete state, if the MANIFEST could be read without a gap.
+    /// The complete state, if the MANIFEST or its mirror could be read without a gap.
     pub(super) state: Option<StoreState>,
+    /// Whether that state is of a mirror whose last record is unfinished or damaged.
+    pub(super) may_lack_last_edit: bool,
+    pub(super) ages: BTreeMap<KeyspaceId, Ages>,
     pub(super) keyspaces: BTreeMap<KeyspaceId, KeyspaceRecord>,
     /// The next file number when each of these records was written. Tables with lower numbers know of no
     /// later one.
@@ -51,6 +54,57 @@ pub(super) fn newer(path: &Path) -> Error {
     Error::Unsupported { path: path.to_owned(), what: what.to_owned() }
 }
 
+/// The files of the store.
+struct Files<'a> {
+    env: &'a dyn Env,
+    dir: &'a Path,
+    keys: &'a Keys,
+    names: &'a BTreeSet<FileName>,
+}
+
+/// How far the intact records of one copy of a MANIFEST go.
+#[derive(Default)]
+struct Extent {
+    /// An offset within the last edit.
+    last_edit: u64,
+    /// The offset of the last seal, which is the end of an edit.
+    last_seal: u64,
+}
+
+impl Files<'_> {
+    /// Adds the intact edits of one copy of MANIFEST `number` to `edits`, by their offsets.
+    fn salvage(&self, name: FileName, number: u64, edits: &mut BTreeMap<u64, VersionEdit>) -> Result<Extent> {
+        let mut extent = Extent::default();
+        if !self.names.contains(&name) {
+            return Ok(extent);
+        }
+        let path = name.path(self.dir);
+        let source = self.env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
+        let mut salvage = match Salvage::open(source, &path, LogKind::Manifest, number, self.keys) {
+            Ok(salvage) => salvage,
+            // The file's header belongs to another log, so the records say nothing about this store.
+            Err(error) if error.is_corruption() => return Ok(extent),
+            Err(error) => return Err(error),
+        };
+        let reclaim = Arc::default();
+        while let Some(record) = salvage.next()? {
+            if record.payload.is_empty() {
+                extent.last_seal = record.offset;
+                continue;
+            }
+            extent.last_edit = record.offset + 1;
+            match VersionEdit::decode(&record.payload, &reclaim) {
+                Ok(edit) => drop(edits.insert(record.offset, edit)),
+                // Only a newer version can repair this MANIFEST.
+                Err(DecodeError::Unsupported(_)) => return Err(newer(&path)),
+                // The replay reports this damage, or an earlier one.
+                Err(DecodeError::Damaged(_)) => {}
+            }
+        }
+        Ok(extent)
+    }
+}
+
 impl Knowledge {
     /// Reads the MANIFEST that CURRENT names. If there is none, reads the newest one that has an edit.
     ///
@@ -68,11 +122,11 @@ impl Knowledge {
             Err(error) => known.bypassed_error = Some(error),
         }
         let current = manifest::read_current(env, dir);
-        let newest = names.iter().rfind(|name| matches!(name, FileName::Manifest(_)));
-        known.current = current.as_ref().ok().copied().flatten().or(newest.and_then(|name| name.number()));
+        let numbers = BTreeSet::from_iter(names.iter().filter_map(|name| name.manifest()));
+        known.current = current.as_ref().ok().copied().flatten().or(numbers.last().copied());
         let problem = match current {
-            Ok(Some(number)) if names.contains(&FileName::Manifest(number)) => {
-                return known.read_manifest(env, dir, keys, number).map(|_| known);
+            Ok(Some(number)) if numbers.contains(&number) => {
+                return known.read_manifest(&Files { env, dir, keys, names }, number).map(|_| known);
             }
             Ok(Some(number)) => format!("{}, which CURRENT names, is missing", FileName::Manifest(number)),
             Ok(None) => "CURRENT is missing".to_owned(),
@@ -80,15 +134,17 @@ impl Knowledge {
             Err(error) => return Err(error),
         };
         known.problems.push(problem);
-        if newest.is_none() {
+        if numbers.is_empty() {
             known.problems.push("there is no MANIFEST".to_owned());
         }
-        for &name in names.iter().rev() {
+        for &number in numbers.iter().rev() {
             // The newest MANIFEST may be an unfinished replacement that has no edits yet. In that case, try
             // the previous one.
-            if let FileName::Manifest(number) = name
-                && known.read_manifest(env, dir, keys, number)? > 0
-            {
+            if known.read_manifest(&Files { env, dir, keys, names }, number)? {
+                // A release without mirrors leaves an old one behind.
+                let is_outdated =
+                    Some(number) < known.current && !names.contains(&FileName::Manifest(number));
+                known.state.take_if(|_| is_outdated);
                 break;
             }
         }
@@ -119,7 +175,7 @@ impl Knowledge {
         !later.any(|stamp| limits.are_lifted_by(id, &stamp.record))
     }
 
-    /// Leaves out the tables that are marked as replaced.
+    /// Leaves out the tables that an earlier release has marked as replaced.
     pub(super) fn note_marks(&mut self, names: &BTreeSet<FileName>) {
         for name in names {
             if let FileName::Replaced(number) = name {
@@ -133,49 +189,57 @@ impl Knowledge {
         self.dropped.contains(&id) || self.bypassed.is_dropped(id)
     }
 
-    /// Reads one MANIFEST, past any damage. Returns the number of readable edits.
-    fn read_manifest(&mut self, env: &dyn Env, dir: &Path, keys: &Keys, number: u64) -> Result<u64> {
-        let path = FileName::Manifest(number).path(dir);
-        let source = env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
-        let reclaim = Arc::default();
-        match manifest::replay(Arc::clone(&source), &path, keys, number, Recovery::TolerateTornTail, &reclaim)
-        {
-            Ok(loaded) if loaded.read_only => return Err(newer(&path)),
-            Ok(loaded) if self.bypassed.limits.prove_lost_edit(number, loaded.offset) => {
-                let name = FileName::Manifest(number);
-                self.problems
-                    .push(format!("{name} has lost an edit that changed a time to live or a FIFO limit"));
-            }
-            Ok(loaded) if loaded.edits > 0 => self.state = Some(loaded.state),
-            Ok(_) => self.problems.push(format!("{} is empty", FileName::Manifest(number))),
-            Err(error) if error.is_corruption() => self.problems.push(error.to_string()),
-            Err(error) => return Err(error),
-        }
-        let mut salvage = match Salvage::open(source, &path, LogKind::Manifest, number, keys) {
-            Ok(salvage) => salvage,
-            // The file's header belongs to another log, so the records say nothing about this store.
-            Err(error) if error.is_corruption() => return Ok(0),
-            Err(error) => return Err(error),
-        };
-        let mut learnt = 0;
-        while let Some(record) = salvage.next()? {
-            if record.payload.is_empty() {
-                // An empty record (a *seal*) only states how far the file was synced.
-                continue;
-            }
-            match VersionEdit::decode(&record.payload, &reclaim) {
-                Ok(edit) => {
-                    self.learn(edit);
-                    learnt += 1;
+    /// Reads both copies of one MANIFEST, past any damage. Returns whether any edit is readable.
+    fn read_manifest(&mut self, files: &Files<'_>, number: u64) -> Result<bool> {
+        let [manifest, mirror] = FileName::of_manifest(number);
+        let mut edits = BTreeMap::new();
+        let in_manifest = files.salvage(manifest, number, &mut edits)?;
+        let in_mirror = files.salvage(mirror, number, &mut edits)?;
+        // An edit reaches the mirror once it is durable in the MANIFEST, and is sealed after that.
+        for (name, reached) in [(manifest, in_mirror.last_edit), (mirror, in_manifest.last_seal)] {
+            match self.replay(files, name, number, reached)? {
+                Ok(loaded) => {
+                    self.may_lack_last_edit = name == mirror && matches!(loaded.end, LogEnd::Torn { .. });
+                    self.state = Some(loaded.state);
+                    break;
                 }
-                // Only a newer version can repair this MANIFEST. The replay above did not notice, because it
-                // ended at damage before this edit.
-                Err(DecodeError::Unsupported(_)) => return Err(newer(&path)),
-                // Skip the edit. `problems` has this damage or an earlier one.
-                Err(DecodeError::Damaged(_)) => {}
+                Err(problem) => self.problems.push(problem),
             }
         }
-        Ok(learnt)
+        if self.problems.is_empty() && files.names.contains(&mirror) {
+            let problem = self.replay(files, mirror, number, 0)?.err();
+            self.problems.extend(problem);
+        }
+        let has_edits = !edits.is_empty();
+        edits.into_values().for_each(|edit| self.learn(edit));
+        Ok(has_edits)
+    }
+
+    /// Replays one copy, which must be intact up to the offset `reached`. Otherwise says what is wrong.
+    fn replay(
+        &self,
+        &Files { env, dir, keys, names }: &Files<'_>,
+        name: FileName,
+        number: u64,
+        reached: u64,
+    ) -> Result<Result<Loaded, String>> {
+        if !names.contains(&name) {
+            return Ok(Err(format!("{name} is missing")));
+        }
+        let path = name.path(dir);
+        let source = env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
+        Ok(match manifest::replay(source, &path, keys, number, Recovery::TolerateTornTail, &Arc::default()) {
+            Ok(loaded) if loaded.read_only => return Err(newer(&path)),
+            Ok(loaded) if loaded.edits == 0 => Err(format!("{name} is empty")),
+            Ok(Loaded { offset, .. })
+                if offset < reached || self.bypassed.limits.prove_lost_edit(number, offset) =>
+            {
+                Err(format!("{name} has lost an edit"))
+            }
+            Ok(loaded) => Ok(loaded),
+            Err(error) if error.is_corruption() => Err(error.to_string()),
+            Err(error) => return Err(error),
+        })
     }
 
     fn learn(&mut self, edit: VersionEdit) {
@@ -192,6 +256,9 @@ impl Knowledge {
             if let Some(record) = keyspace.record {
                 self.keyspaces.insert(id, record);
                 self.recorded_at.insert(id, edit.next_file.unwrap_or(0));
+            }
+            if !keyspace.ages.is_empty() {
+                self.ages.insert(id, keyspace.ages);
             }
             if keyspace.dropped {
                 self.keyspaces.remove(&id);

@@ -3,7 +3,7 @@
 
 use super::knowledge::newer;
 use super::report::DamagedLog;
-use crate::batch::{Ops, decode_payload, split_time};
+use crate::batch::{Op, Ops, decode_payload, split_time};
 use crate::fs::filename::FileName;
 use crate::manifest::{FileMeta, KeyspaceId};
 use crate::options::Recovery;
@@ -150,32 +150,55 @@ impl<'a> OldLog<'a> {
         Ok(damage)
     }
 
-    /// Returns the logged operations of `keyspace` with sequence numbers in `seqnos`. Puts and deletes must
-    /// also have keys within the bounds of `table`. Damaged tables may have lost these operations.
-    pub(super) fn entries(
+    /// Calls `each` for the logged operations of `keyspace` with sequence numbers in `seqnos`, except range
+    /// deletes. Their keys must be within the bounds of `table`. Damaged tables may have lost them.
+    pub(super) fn each_entry(
         &self,
         keyspace: KeyspaceId,
         seqnos: RangeInclusive<SeqNo>,
         table: Option<&FileMeta>,
-    ) -> Result<(Vec<Entry>, Vec<RangeTombstone>)> {
-        let (mut entries, mut tombstones) = (Vec::new(), Vec::new());
-        self.each_commit(&mut |_, _, first, ops| {
-            for (op, seqno) in ops.iter().zip(first..) {
-                if op.keyspace != keyspace || !seqnos.contains(&seqno) {
-                    continue;
-                }
-                if let Some(end) = op.range_end() {
-                    let (start, end) = (op.key.to_vec(), end.to_vec());
-                    tombstones.push(RangeTombstone { start, end, seqno });
-                } else if table.is_none_or(|table| table.contains(op.key)) {
-                    let trailer = op.trailer(seqno);
-                    entries.push(Entry { key: op.key.to_vec(), trailer, value: Slice::copy_from(op.value) });
-                }
+        mut each: impl FnMut(Entry) -> Result<()>,
+    ) -> Result<()> {
+        self.each_op(keyspace, seqnos, |op, seqno| {
+            if op.range_end().is_some() || table.is_some_and(|table| !table.contains(op.key)) {
+                return Ok(());
+            }
+            each(Entry {
+                key: op.key.to_vec(),
+                trailer: op.trailer(seqno),
+                value: Slice::copy_from(op.value),
+            })
+        })
+    }
+
+    /// Returns the logged range deletes of `keyspace` with sequence numbers in `seqnos`.
+    pub(super) fn tombstones(
+        &self,
+        keyspace: KeyspaceId,
+        seqnos: RangeInclusive<SeqNo>,
+    ) -> Result<Vec<RangeTombstone>> {
+        let mut tombstones = Vec::new();
+        self.each_op(keyspace, seqnos, |op, seqno| {
+            if let Some(end) = op.range_end() {
+                tombstones.push(RangeTombstone { start: op.key.to_vec(), end: end.to_vec(), seqno });
             }
             Ok(())
         })?;
-        entries.sort_by(Entry::order);
-        Ok((entries, tombstones))
+        Ok(tombstones)
+    }
+
+    fn each_op(
+        &self,
+        keyspace: KeyspaceId,
+        seqnos: RangeInclusive<SeqNo>,
+        mut each: impl FnMut(Op<'_>, SeqNo) -> Result<()>,
+    ) -> Result<()> {
+        self.each_commit(&mut |_, _, first, ops| {
+            let numbered = ops.iter().zip(first..);
+            let mut wanted = numbered.filter(|(op, seqno)| op.keyspace == keyspace && seqnos.contains(seqno));
+            wanted.try_for_each(|(op, seqno)| each(op, seqno))
+        })
+        .map(drop)
     }
 
     /// Copies every intact commit into new segments, one for each old segment, and makes them durable.

@@ -2,8 +2,9 @@
 //!
 //! Repair uses the first of these two methods that applies:
 //!
-//! 1. If the MANIFEST can be read without a gap and knows every existing table, it says where each table
-//!    belongs. Damaged tables are rewritten in their old place, from their intact entries and from the log.
+//! 1. If the MANIFEST or its mirror can be read without a gap and knows every existing table, it says where
+//!    each table belongs. Damaged tables are rewritten in their old place, from their intact entries and
+//!    from the log.
 //! 2. Otherwise each table names its keyspace (see [`manifest::Stamp`]), and sequence numbers determine the
 //!    order of the tables. Where tables overlap, the newer one goes above the older one. If overlapping
 //!    tables have interleaved sequence numbers, no order is correct, so all tables of the keyspace are
@@ -28,8 +29,8 @@ use crate::fs::{Env, LendingEnv, LockMode, ReserveFile, foreign, refuses_links};
 use crate::key_file;
 use crate::manifest::{self, KeyspaceRecord, StoreState, VersionEdit, VersionSet};
 use crate::options::Recovery;
-use crate::salvage::Candidate;
-use crate::store::{directory, known_log};
+use crate::salvage::{Candidate, Scratch};
+use crate::store::{Settings, directory, known_log};
 use crate::tables::FormatRegistry;
 use crate::value_tables::ValueRepair;
 use crate::{Error, LocalEnv, Result, wal};
@@ -53,6 +54,9 @@ pub struct RepairOptions {
     pub encryption_key: Option<MasterKey>,
     /// Whether the store may be one that is not wholly encrypted yet. Default false.
     pub encrypt_existing: bool,
+    /// The memory budget in bytes. Salvaged entries that exceed their share of it are sorted in temporary
+    /// files. Default 256 MiB, as for a store.
+    pub memory_budget: usize,
 }
 
 impl Default for RepairOptions {
@@ -69,6 +73,7 @@ impl RepairOptions {
             formats: Vec::new(),
             encryption_key: None,
             encrypt_existing: false,
+            memory_budget: Settings::default().memory_budget,
         }
     }
 
@@ -104,9 +109,10 @@ impl RepairOptions {
 
 /// Repairs the store in a directory. Keeps every intact entry, reports what was lost, and deletes nothing. An
 /// intact store is not changed. If deletes were lost, the entries that they deleted may be visible again.
-/// If the MANIFEST is lost or damaged, so may expired entries, and a keyspace may lose changes of its
-/// options. Its time to live and its FIFO limit come from a second copy. If that is lost too, each limit that
-/// a file still names is lifted until you set it again. [`RepairReport::notes`] says so.
+/// [`RepairReport::has_losses`] says whether anything may be lost or back.
+///
+/// One intact copy of the MANIFEST is enough. Without any, a keyspace may lose changes of its options, and
+/// its time to live and its FIFO limit are lifted until you give them again. [`RepairReport::notes`] says so.
 ///
 /// # Errors
 /// `NoStore` if the directory has no files of a store. `Locked` if the store is open. `Unsupported` if it is
@@ -143,7 +149,7 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
     let keys = key_file::load(&*env, dir, options.encryption_key.as_ref(), false)?;
     key_file::refuse_plain(dir, keys.keyring().as_deref(), options.encrypt_existing)?;
-    let mut repair = Repair::survey(&env, dir, &keys, list(&*env, dir)?, &formats)?;
+    let mut repair = Repair::survey(&env, dir, &keys, list(&*env, dir)?, &formats, options.memory_budget)?;
     if key_file::verify(&*env, dir, &keys).is_err_and(|error| error.is_corruption()) {
         repair.report.notes.push(
             "one of the two files with the keys was damaged or missing, and is a copy of the other again"
@@ -193,19 +199,21 @@ struct Repair<'a> {
     candidates: BTreeMap<u64, Candidate>,
     values: ValueRepair,
     log: OldLog<'a>,
+    scratch: Scratch,
     /// Files that are not part of the repaired store.
     replaced: BTreeSet<FileName>,
     report: RepairReport,
 }
 
 impl<'a> Repair<'a> {
-    /// Examines all files and changes nothing.
+    /// Examines all files and changes none.
     fn survey(
         shared: &'a Arc<dyn Env>,
         dir: &'a Path,
         keys: &'a Keys,
         names: BTreeSet<FileName>,
         formats: &FormatRegistry,
+        memory_budget: usize,
     ) -> Result<Repair<'a>> {
         let env = &**shared;
         let mut known = Knowledge::read(env, dir, keys, &names)?;
@@ -216,6 +224,10 @@ impl<'a> Repair<'a> {
             report.manifest.extend(proof.map(said));
             proof.is_none()
         });
+        if known.may_lack_last_edit {
+            report.notes.push("the last edit of the MANIFEST may be lost; check the options".to_owned());
+            report.has_losses = true;
+        }
         if trusted.is_none() {
             known.note_marks(&names);
         }
@@ -234,23 +246,24 @@ impl<'a> Repair<'a> {
                     .insert(number, Candidate::examine(shared, dir, keys, name, number, formats, meta)?);
             }
         }
+        // The copy of the limits may name a MANIFEST that is gone. The new one must not pass for it.
+        let numbers = names.iter().filter_map(|name| name.number()).chain(known.bypassed.limits.manifest());
+        let highest = numbers.max().unwrap_or(0);
+        let next_file = trusted.as_ref().map_or(0, |state| state.next_file).max(highest + 1);
+        let scratch = Scratch::new(shared, dir, keys, memory_budget, next_file);
         let listed = known.tables.values().map(|(_, meta)| meta);
-        let mut values = ValueRepair::take_from(&mut candidates, listed, dir, env.now_millis())?;
+        let mut values = ValueRepair::take_from(&mut candidates, listed, dir, env.now_millis(), &scratch)?;
         report.damaged_tables.append(&mut values.damaged);
         let oldest = trusted.as_ref().map_or(0, |state| state.oldest_wal);
         let segments =
             names.iter().filter_map(|name| name.segment()).filter(|&number| number >= oldest).collect();
         let believed = trusted.as_ref().map_or(wal::Known::NOTHING, known_log);
         let log = OldLog::read(wal::LogFiles { env, dir, keys }, segments, &believed)?;
-        // The copy of the limits may name a MANIFEST that is gone. The new one must not pass for it.
-        let numbers = names.iter().filter_map(|name| name.number()).chain(known.bypassed.limits.manifest());
-        let highest = numbers.max().unwrap_or(0);
-        let next_file = trusted.as_ref().map_or(0, |state| state.next_file).max(highest + 1);
         let output = Output { env, dir, keys, next_file: AtomicU64::new(next_file) };
         let replaced = BTreeSet::new();
         let env = Arc::clone(shared);
         let mut repair =
-            Repair { env, output, names, known, trusted, candidates, values, log, replaced, report };
+            Repair { env, output, names, known, trusted, candidates, values, log, scratch, replaced, report };
         repair.report_log();
         Ok(repair)
     }
@@ -260,6 +273,7 @@ impl<'a> Repair<'a> {
         self.report.missing_log.extend(self.log.missing.clone());
         let Some(state) = &self.trusted else { return };
         if self.has_lost_edit_for_log(state) {
+            self.report.has_losses = true;
             let name = FileName::Wal(self.log.last_used);
             self.report.manifest.push(format!(
                 "the MANIFEST has lost an edit: it does not know the segment {name} of the log, which is in use"
@@ -311,6 +325,10 @@ impl<'a> Repair<'a> {
                 ));
             }
         }
+        let report = &mut self.report;
+        report.has_losses |= report.damaged_tables.iter().any(|table| !table.is_whole)
+            || !report.damaged_log.is_empty()
+            || !report.missing_log.is_empty();
         self.commit(edit)
     }
 
@@ -351,7 +369,7 @@ impl<'a> Repair<'a> {
         let (env, dir) = (self.output.env, self.output.dir);
         // The new MANIFEST replaces all others. If the old one is intact, it need not be kept.
         if !self.report.manifest.is_empty() {
-            self.replaced.extend(self.names.iter().filter(|name| matches!(name, FileName::Manifest(_))));
+            self.replaced.extend(self.names.iter().filter(|name| name.manifest().is_some()));
         }
         let in_the_way = self.replaced.iter().filter_map(|name| match name {
             FileName::Table(number) => Some(*number),

@@ -1,21 +1,30 @@
 //! Decides where tables go in the repaired store: each in its old place, or all tables of a keyspace in a new
 //! order.
 
-use super::{Error, Repair, Result};
+use super::{Repair, Result};
 use crate::entry::{is_lasting, is_operand};
 use crate::fs::filename::FileName;
 use crate::manifest::{
     AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
 };
-use crate::salvage::{Candidate, DamagedTable, Entry, Merge, Rewrite, Stream, clip};
+use crate::salvage::{Candidate, DamagedTable, Entry, Merge, Rewrite, Sorted, clip};
 use crate::tools::table_writer::TABLE_BYTES;
 use esker_table::key::MAX_SEQNO;
-use esker_table::{Fragments, RangeTombstone, SeqNo};
+use esker_table::{Fragments, Kind, RangeTombstone, SeqNo, Slice, Trailer};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 fn overlap(a: &FileMeta, b: &FileMeta) -> bool {
     !a.ends_before(&b.smallest) && !b.ends_before(&a.smallest)
+}
+
+/// Entries from the log.
+struct Logged {
+    entries: Sorted,
+    /// The lowest of their sequence numbers.
+    oldest: Option<SeqNo>,
 }
 
 impl Repair<'_> {
@@ -50,12 +59,16 @@ impl Repair<'_> {
             && self.values.are_intact_for(&file.meta)
     }
 
-    /// Returns the log entries that belong in the damaged table `file`, for a keyspace with a merge operator.
-    /// Each operand must end up in exactly one table. The table's range of sequence numbers is not enough to
-    /// decide which one, because an entry may include older operands.
-    fn lost_operands(&self, id: KeyspaceId, file: &AddedFile, files: &[AddedFile]) -> Result<Vec<Entry>> {
-        let (entries, tombstones) = self.log.entries(id, 0..=file.meta.max_seqno, Some(&file.meta))?;
-        let deleted = newest(&tombstones);
+    /// Returns a test of whether a log entry belongs in the damaged table `file`, for a keyspace with a merge
+    /// operator. Each operand must end up in exactly one table. The table's range of sequence numbers is not
+    /// enough to decide which one, because an entry may include older operands.
+    fn lost_operands(
+        &self,
+        id: KeyspaceId,
+        file: &AddedFile,
+        files: &[AddedFile],
+    ) -> Result<impl Fn(&Entry) -> Result<bool>> {
+        let deleted = newest(&self.log.tombstones(id, 0..=file.meta.max_seqno)?);
         let age = |file: &AddedFile| (file.level, std::cmp::Reverse(file.run));
         let intact = |is_older: bool| {
             let others =
@@ -63,40 +76,71 @@ impl Repair<'_> {
             others.map(|other| other.meta.number).collect::<Vec<_>>()
         };
         let (older, newer) = (intact(true), intact(false));
-        let mut lost = Vec::new();
-        for entry in entries {
+        Ok(move |entry: &Entry| {
             let (key, seqno) = (&entry.key, entry.trailer.seqno());
-            if deleted.covering(key, MAX_SEQNO) < Some(seqno)
+            Ok(deleted.covering(key, MAX_SEQNO) < Some(seqno)
                 && !self.any_holds(&older, |table| table.reaches(key, seqno))?
-                && !self.any_holds(&newer, |table| table.holds(key, seqno))?
-            {
-                lost.push(entry);
+                && !self.any_holds(&newer, |table| table.holds(key, seqno))?)
+        })
+    }
+
+    /// Returns the log entries for `table` from the sequence number `first` on that are `wanted`. Leaves out
+    /// the keys that a write after the table's newest entry has deleted, or given a value that expires. A
+    /// compaction may have dropped both, so that nothing would hide them.
+    fn logged_for(
+        &self,
+        id: KeyspaceId,
+        table: &FileMeta,
+        first: SeqNo,
+        wanted: impl Fn(&Entry) -> Result<bool>,
+    ) -> Result<Logged> {
+        let later = table.max_seqno + 1..=MAX_SEQNO;
+        let mut ended = self.scratch.sorter();
+        self.log.each_entry(id, later.clone(), Some(table), |Entry { key, trailer, .. }| {
+            if is_lasting(trailer) || is_operand(trailer) {
+                return Ok(());
             }
-        }
-        Ok(lost)
+            ended.push(Entry { key, trailer: Trailer::new(0, Kind::Put), value: Slice::default() })
+        })?;
+        let ended = ended.finish()?;
+        let ranges = newest(&self.log.tombstones(id, later)?);
+        self.logged(id, first..=table.max_seqno, Some(table), |entry| {
+            Ok(ranges.covering(&entry.key, MAX_SEQNO).is_none()
+                && ended.value(&entry.key, 0)?.is_none()
+                && wanted(entry)?)
+        })
     }
 
-    /// Removes the log `entries` for a table that a write after the table's newest entry has deleted, or
-    /// replaced by a value that expires. A compaction may have dropped both, so that nothing would hide them.
-    fn drop_deleted_later(&self, id: KeyspaceId, table: &FileMeta, entries: &mut Vec<Entry>) -> Result<()> {
-        let (later, tombstones) = self.log.entries(id, table.max_seqno + 1..=MAX_SEQNO, Some(table))?;
-        let ending = later.iter().filter(|entry| !is_lasting(entry.trailer) && !is_operand(entry.trailer));
-        let (keys, ranges) = (BTreeSet::from_iter(ending.map(|entry| &entry.key)), newest(&tombstones));
-        entries
-            .retain(|entry| !keys.contains(&entry.key) && ranges.covering(&entry.key, MAX_SEQNO).is_none());
-        Ok(())
+    /// Sorts the log entries of a keyspace that are `wanted`.
+    fn logged(
+        &self,
+        id: KeyspaceId,
+        seqnos: RangeInclusive<SeqNo>,
+        table: Option<&FileMeta>,
+        wanted: impl Fn(&Entry) -> Result<bool>,
+    ) -> Result<Logged> {
+        let mut entries = self.scratch.sorter();
+        let mut oldest = None;
+        self.log.each_entry(id, seqnos, table, |entry| {
+            if !wanted(&entry)? {
+                return Ok(());
+            }
+            oldest.get_or_insert(entry.trailer.seqno());
+            entries.push(entry)
+        })?;
+        Ok(Logged { entries: entries.finish()?, oldest })
     }
 
-    /// Reports that the log's `entries` may have been deleted by a change up to `bypassed`, of which no trace
-    /// is left. They are kept, because they may as well be the only copy.
-    fn note_unlogged_deletes(&mut self, record: &KeyspaceRecord, bypassed: SeqNo, entries: &[Entry]) {
+    /// Reports that the `logged` entries may have been deleted by a change up to `bypassed`, of which no
+    /// trace is left. They are kept, because they may as well be the only copy.
+    fn note_unlogged_deletes(&mut self, record: &KeyspaceRecord, bypassed: SeqNo, logged: &Logged) {
         let name = &record.name;
         let note = format!(
             "pairs of `{name}` that were deleted without the log may be back, because tables are lost or damaged"
         );
-        if entries.iter().any(|entry| entry.trailer.seqno() <= bypassed) && !self.report.notes.contains(&note)
-        {
+        if logged.oldest.is_some_and(|oldest| oldest <= bypassed) && !self.report.notes.contains(&note) {
             self.report.notes.push(note);
+            self.report.has_losses = true;
         }
     }
 
@@ -114,33 +158,37 @@ impl Repair<'_> {
         let mut rewrite = Rewrite::default();
         match self.candidates.get(&meta.number) {
             Some(candidate) => {
-                rewrite.add(candidate)?;
+                rewrite.add(candidate, &self.scratch)?;
                 self.replaced.insert(candidate.name);
             }
             None => {
                 rewrite.tombstones.extend(meta.kept_tombstones.iter().cloned());
-                let (what, entries) = (vec!["it is missing".to_owned()], Some(meta.entries));
-                rewrite.damaged.push(DamagedTable { path, what, kept: 0, entries });
+                rewrite.damaged.push(DamagedTable::lost(
+                    path,
+                    "it is missing".to_owned(),
+                    Some(meta.entries),
+                ));
             }
         }
         // The log may still have entries that the table has lost.
-        let (mut entries, mut tombstones) =
-            self.log.entries(id, meta.min_seqno..=meta.max_seqno, Some(meta))?;
-        if let Some(table) = self.candidates.get(&meta.number).filter(|table| table.is_intact()) {
+        let mut tombstones = self.log.tombstones(id, meta.min_seqno..=meta.max_seqno)?;
+        let logged = if let Some(table) = self.candidates.get(&meta.number).filter(|table| table.is_intact())
+        {
             // Only values are lost. The log's other entries were dropped for a reason.
-            entries.retain(|entry| {
-                !is_operand(entry.trailer) && table.has_pointer(&entry.key, entry.trailer.seqno())
-            });
             tombstones.clear();
+            self.logged_for(id, meta, meta.min_seqno, |entry| {
+                Ok(!is_operand(entry.trailer) && table.has_pointer(&entry.key, entry.trailer.seqno()))
+            })?
         } else if record.merge_operator.is_some() {
-            entries = self.lost_operands(id, file, files)?;
             let what = "its keyspace has a merge operator, so values in its range may lack older operands";
             rewrite.damaged.iter_mut().for_each(|damaged| damaged.what.push(what.to_owned()));
-        }
-        self.drop_deleted_later(id, meta, &mut entries)?;
-        self.note_unlogged_deletes(record, bypassed, &entries);
+            self.logged_for(id, meta, 0, self.lost_operands(id, file, files)?)?
+        } else {
+            self.logged_for(id, meta, meta.min_seqno, |_| Ok(true))?
+        };
+        self.note_unlogged_deletes(record, bypassed, &logged);
         rewrite.tombstones.extend(clip(&newest(&tombstones), meta).iter());
-        rewrite.streams.push(Stream::Sorted(entries.into_iter()));
+        rewrite.streams.push(logged.entries.into_stream());
         let is_damaged = !rewrite.damaged.is_empty();
         let (written, kept) = self.write(id, record, rewrite, u64::MAX)?;
         if let Some(damaged) = self.report.damaged_tables.last_mut()
@@ -163,19 +211,20 @@ impl Repair<'_> {
         table_bytes: u64,
     ) -> Result<(Vec<FileMeta>, u64)> {
         let tombstones = newest(&rewrite.tombstones);
-        let mend = |entry| self.values.mend(entry);
+        let failure = RefCell::new(None);
+        let mend = |entry| {
+            self.values.mend(entry).unwrap_or_else(|error| {
+                failure.replace(Some(error));
+                None
+            })
+        };
         let mut merge = Merge::new(rewrite.streams, &mend);
         let mut kept = 0;
         let mut next = || merge.next().inspect(|_| kept += 1);
         let tables = self.output.write_tables((id, record), &mut next, &tombstones, table_bytes)?;
-        for stream in &merge.streams {
-            if let Stream::Table(entries) = stream
-                && let Some(what) = entries.problems.first()
-            {
-                // The table was intact when it was checked.
-                let what = format!("a table changed or its device failed while it was read: {what}");
-                return Err(Error::corruption(self.output.dir, 0, what));
-            }
+        merge.check(self.output.dir)?;
+        if let Some(error) = failure.take() {
+            return Err(error);
         }
         self.report.damaged_tables.extend(rewrite.damaged);
         Ok((tables, kept))
@@ -189,6 +238,8 @@ impl Repair<'_> {
             }
             read => read?,
         }
+        // Without a list of the tables, nothing shows that all are there.
+        self.report.has_losses = true;
         self.guess_ingested();
         let records = self.records();
         let losses = self.report_unusable();
@@ -207,6 +258,9 @@ impl Repair<'_> {
             let numbers = by_keyspace.remove(&id).unwrap_or_default();
             edit.keyspaces.push(self.place(id, record, &numbers, losses)?);
         }
+        // No new write may get a number that has an age.
+        edit.last_seqno =
+            edit.keyspaces.iter().map(|keyspace| keyspace.ages.newest()).max().max(edit.last_seqno);
         let kept: BTreeSet<u64> = edit.added().map(|added| added.meta.number).collect();
         self.replaced.extend(self.names.iter().filter(|name| match **name {
             FileName::Table(number) => !kept.contains(&number),
@@ -274,7 +328,7 @@ impl Repair<'_> {
         let before = self.report.damaged_tables.len();
         let mut report = |number, what: String, entries| {
             let path = FileName::Table(number).path(self.output.dir);
-            self.report.damaged_tables.push(DamagedTable { path, what: vec![what], kept: 0, entries });
+            self.report.damaged_tables.push(DamagedTable::lost(path, what, entries));
         };
         for (&number, (_, meta)) in &self.known.tables {
             if !self.candidates.contains_key(&number) && !meta.is_value_table() {
@@ -344,6 +398,7 @@ impl Repair<'_> {
             record: Some(record.clone()),
             flushed_seqno: Some(flushed),
             bypassed_seqno: (bypassed > 0).then_some(bypassed),
+            ages: self.ages(id),
             ..KeyspaceEdit::default()
         };
         // A table may be missing although no remaining file names it. If the log has entries that no table
@@ -351,22 +406,18 @@ impl Repair<'_> {
         // them. After a known loss, all entries of the log are taken.
         let takes_all = losses || damaged;
         let first = if takes_all { 0 } else { bypassed + 1 };
-        let (entries, tombstones) = self.log.entries(id, first..=flushed, None)?;
-        self.note_unlogged_deletes(record, bypassed, &entries);
-        let mut rescued = (Vec::new(), Vec::new());
-        for entry in entries {
-            if takes_all
-                || !self.any_holds(numbers, |table| table.holds(&entry.key, entry.trailer.seqno()))?
-            {
-                rescued.0.push(entry);
-            }
-        }
-        for tombstone in tombstones {
+        let logged = self.logged(id, first..=flushed, None, |entry| {
+            Ok(takes_all
+                || !self.any_holds(numbers, |table| table.holds(&entry.key, entry.trailer.seqno()))?)
+        })?;
+        self.note_unlogged_deletes(record, bypassed, &logged);
+        let mut tombstones = Vec::new();
+        for tombstone in self.log.tombstones(id, first..=flushed)? {
             if takes_all || !self.hold_range(numbers, &tombstone)? {
-                rescued.1.push(tombstone);
+                tombstones.push(tombstone);
             }
         }
-        let nothing_rescued = rescued.0.is_empty() && rescued.1.is_empty();
+        let nothing_rescued = logged.oldest.is_none() && tombstones.is_empty();
         metas.retain(|meta| meta.entries > 0 || meta.range_tombstones > 0);
         // With a merge operator, all tables are rewritten as one run. An obsolete table may hold operands
         // that an entry of a newer table already contains. In one run, a compaction always sees both entries.
@@ -382,10 +433,10 @@ impl Repair<'_> {
         }
         let mut rewrite = Rewrite::default();
         for candidate in numbers.iter().filter_map(|number| self.candidates.get(number)) {
-            rewrite.add(candidate)?;
+            rewrite.add(candidate, &self.scratch)?;
         }
-        rewrite.streams.push(Stream::Sorted(rescued.0.into_iter()));
-        rewrite.tombstones.extend(rescued.1);
+        rewrite.streams.push(logged.entries.into_stream());
+        rewrite.tombstones.extend(tombstones);
         self.report.tables_rewritten += numbers.len();
         let (written, _) = self.write(id, record, rewrite, TABLE_BYTES)?;
         let place = |meta| AddedFile { level: MAX_LEVELS - 1, run: 0, meta: Arc::new(meta) };

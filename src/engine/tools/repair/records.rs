@@ -2,12 +2,13 @@
 //!
 //! Nothing says which table has the newest record: a compaction stamps its tables with the record from its
 //! start, however late it writes them. And no table has a change that was made after it. So where the choice
-//! could remove entries, the repair does not guess. A time to live or a FIFO limit stays only if its copy in
-//! the file BYPASSED confirms it.
+//! could remove entries, the repair does not guess. It lifts each time to live and FIFO limit, unless the
+//! file BYPASSED of an earlier release confirms it. The program's builder gives the limit again, unless some
+//! file shows that the keyspace has had a wider one.
 
 use super::Repair;
 use super::knowledge::Stamped;
-use crate::manifest::{KeyspaceId, KeyspaceRecord};
+use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Stamp};
 use crate::options::Chosen;
 use crate::salvage::HIGHEST_ID;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,7 @@ type Records = BTreeMap<KeyspaceId, KeyspaceRecord>;
 const DEFAULT: (KeyspaceId, &str) = (0, "default");
 
 const CHANGES_ARE_LOST: &str = "changes of keyspaces that only the MANIFEST recorded may be lost, such as a \
-    new name, and entries that had expired may be back; check the options before you run your \
+    new name, and entries that had expired or were deleted without the log may be back; check the options before you run your \
     program, and correct them with `set_options`";
 
 /// The note for a keyspace whose record is neither in a MANIFEST nor in a table.
@@ -33,7 +34,13 @@ fn options_are_lost(name: &str) -> String {
 /// the limits among its defaults must not apply.
 fn nameless(name: &str) -> KeyspaceRecord {
     let own = Chosen { ttl: Some(None), compaction: Some(Default::default()), ..Chosen::default() };
-    KeyspaceRecord { name: name.to_owned(), log: true, own, ..KeyspaceRecord::default() }
+    KeyspaceRecord {
+        name: name.to_owned(),
+        log: true,
+        own,
+        notes_overruled: true,
+        ..KeyspaceRecord::default()
+    }
 }
 
 /// Lifts each limit that one of `sources` names, as `set_options` would: neither the defaults nor the
@@ -56,6 +63,23 @@ fn lift_limits<'a>(record: &mut KeyspaceRecord, sources: impl Iterator<Item = &'
     lifted
 }
 
+/// Lifts the limits of `record`, so that they apply only if the builder gives them again. Returns them.
+fn leave_limits_to_builder(record: &mut KeyspaceRecord) -> Chosen {
+    let lifted = record.own.clone().over(&record.inherited).limits();
+    record.keeps_ages |= lifted.ttl.is_some();
+    // An option of its own still shields the keyspace from the defaults.
+    let own = record.own.limits();
+    if own.ttl.is_some() {
+        record.own.ttl = Some(None);
+    }
+    if own.compaction.is_some() {
+        record.own.compaction = Some(Default::default());
+    }
+    let inherited = record.inherited.limits();
+    record.inherited = std::mem::take(&mut record.inherited).without(&inherited);
+    lifted
+}
+
 impl Repair<'_> {
     /// Collects the keyspaces from what is left of the MANIFEST, from the tables and from the log.
     pub(super) fn records(&mut self) -> Records {
@@ -73,7 +97,7 @@ impl Repair<'_> {
         self.make_names_unique(&mut records);
         for (&id, record) in &mut records {
             self.settle_limits(id, record, stamps.get(&id).map_or(&[], Vec::as_slice));
-            if record.ttl().is_some() {
+            if record.ttl().is_some() && self.ages(id).is_empty() {
                 self.report.notes.push(format!(
                     "the ages of the entries of `{}` are lost; expired ones may be back for one more time to \
                      live; delete those that must not be seen",
@@ -84,8 +108,16 @@ impl Repair<'_> {
         records
     }
 
-    /// Gives a record, which may have lost changes, the limits from their copy. Without that, lifts the
-    /// limits that the record or the later `stamps` name.
+    /// The ages of the entries of keyspace `id`, from what is left of the MANIFEST and from its tables.
+    pub(super) fn ages(&self, id: KeyspaceId) -> Ages {
+        let tables =
+            self.candidates.values().filter(|table| table.stamp().is_some_and(|stamp| stamp.id == id));
+        let in_tables = tables.filter_map(|table| Stamp::ages_in(table.properties()?));
+        let recorded = self.known.ages.get(&id).cloned();
+        in_tables.chain(recorded).fold(Ages::default(), |ages, later| ages.join(&later))
+    }
+
+    /// Settles the limits of a record that may have lost changes. See the head of this file.
     pub(super) fn settle_limits(&mut self, id: KeyspaceId, record: &mut KeyspaceRecord, stamps: &[Stamped]) {
         let (copy, found) = (self.known.bypassed.limits.get(id), record.clone());
         if let Some(copy) = copy.filter(|_| self.known.has_current_limits(id, stamps)) {
@@ -99,8 +131,22 @@ impl Repair<'_> {
             }
             return;
         }
-        let stamps = stamps.iter().map(|stamp| &stamp.record);
-        let lifted = lift_limits(record, [&found].into_iter().chain(stamps).chain(copy));
+        record.notes_overruled = !record.prefers_dict;
+        let sources = [&found].into_iter().chain(stamps.iter().map(|stamp| &stamp.record)).chain(copy);
+        let limits = |source: &KeyspaceRecord| source.choices().map(Chosen::limits);
+        if sources.clone().all(|source| limits(source) == limits(&found)) {
+            let lifted = leave_limits_to_builder(record);
+            if !lifted.is_empty() {
+                self.report.notes.push(format!(
+                    "`{}` once had the limit `{lifted}`, and no file shows that it still holds; it applies \
+                     only if your builder gives it, and else expired entries may be back; if a call had widened \
+                     it, correct the builder before you run your program",
+                    record.name
+                ));
+            }
+            return;
+        }
+        let lifted = lift_limits(record, sources);
         if !lifted.is_empty() {
             self.report.notes.push(format!(
                 "`{}` once had the limit `{lifted}`, and no file shows that it still holds; it is lifted, also \
@@ -135,7 +181,8 @@ impl Repair<'_> {
     fn add_unrecorded(&mut self, records: &mut Records) {
         records.entry(DEFAULT.0).or_insert_with(|| {
             self.report.notes.push(options_are_lost(DEFAULT.1));
-            KeyspaceRecord { name: DEFAULT.1.to_owned(), log: true, ..KeyspaceRecord::default() }
+            // The log has the times of its commits.
+            KeyspaceRecord { name: DEFAULT.1.to_owned(), log: true, keeps_ages: true, ..Default::default() }
         });
         let in_log = self.log.keyspaces.iter().filter(|&&id| id <= HIGHEST_ID);
         for &id in in_log.filter(|&&id| !self.known.is_dropped(id)) {

@@ -20,6 +20,9 @@ pub struct DamagedLog {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RepairReport {
+    /// Whether entries or options may be lost, or removed entries may be back. If not, the store is as it was
+    /// before the damage.
+    pub has_losses: bool,
     /// What was wrong with CURRENT and the MANIFEST; empty if they were intact.
     pub manifest: Vec<String>,
     /// How many tables were not changed.
@@ -78,6 +81,8 @@ impl fmt::Display for RepairReport {
         for path in &self.set_aside {
             writeln!(f, "set aside: {}", path.display())?;
         }
+        let verdict = if self.has_losses { "data may be lost, as said above" } else { "nothing is lost" };
+        writeln!(f, "{verdict}")?;
         write!(
             f,
             "the store has {} keyspaces; {} tables stayed as they were, {} were written anew",

@@ -210,7 +210,7 @@ impl Store {
 
     fn remove_manifest(&self) {
         for name in self.env.read_dir(Path::new(DIR)).unwrap() {
-            if name.starts_with("MANIFEST") || name == "CURRENT" {
+            if name.starts_with("MANIFEST") || name.ends_with(".mirror") || name == "CURRENT" {
                 self.env.remove_file(&Path::new(DIR).join(name)).unwrap();
             }
         }
@@ -225,7 +225,7 @@ fn open(env: &SimEnv, set: &VersionSet, number: u64) -> Arc<dyn esker_table::Tab
 fn all_entries(reader: &Arc<dyn esker_table::TableReader>) -> Vec<Entry> {
     let mut entries = TableEntries::new(reader, None, None);
     let found = std::iter::from_fn(|| entries.next()).collect();
-    assert_eq!(entries.problems, Vec::<String>::new());
+    assert!(entries.problems.is_empty(), "{:?}", entries.problems);
     found
 }
 
@@ -425,8 +425,11 @@ fn a_damaged_manifest_at_any_byte() {
         env
     };
     for at in (0..whole.len()).step_by(13) {
-        for cut in [false, true] {
+        for (cut, has_mirror) in [(false, false), (true, false), (at % 2 == 0, true)] {
             let env = copy();
+            if !has_mirror {
+                env.remove_file(&FileName::Mirror(1).path(Path::new(DIR))).unwrap();
+            }
             let mut bad = whole.clone();
             if cut {
                 bad.truncate(at)

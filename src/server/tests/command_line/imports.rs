@@ -202,13 +202,21 @@ fn an_attached_store_takes_writes_backups_and_repairs() {
         // Without a MANIFEST, only their entries tell the bounds and the ages of attached tables.
         entries(copy)
             .iter()
-            .filter(|path| path.to_str().unwrap().contains("MANIFEST"))
+            .filter(|path| ["MANIFEST", ".mirror"].iter().any(|part| path.to_str().unwrap().contains(part)))
             .for_each(|path| fs::remove_file(path).unwrap());
         let report = esker::repair(copy, RepairOptions::new()).unwrap();
         assert!(
             report.damaged_tables.is_empty()
                 && Db::open(copy).unwrap().keyspace("recovered").unwrap().len().unwrap() > 100
         );
+
+        // Nothing can be salvaged from such a table without its footer.
+        let cut = &format!("{store}-cut");
+        esker::Backups::open(backups).unwrap().restore(None, cut).unwrap();
+        let table = entries(cut).into_iter().find(|path| path.extension() == Some("sst".as_ref())).unwrap();
+        let bytes = fs::read(&table).unwrap();
+        fs::write(&table, &bytes[..bytes.len() - 1]).unwrap();
+        assert!(esker(&["repair", "--db", cut]).text(1).contains("data may be lost"));
 
         let db = Db::open(dir).unwrap();
         assert!(pairs(&db) == expected(&store));

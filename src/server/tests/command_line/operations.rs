@@ -91,7 +91,7 @@ fn a_store_without_its_manifest_is_repaired() {
     let lost = esker(&["get", "--db", db, "in the log"]);
     assert!(lost.sentence(2).contains("esker repair"));
     let repaired = esker(&["repair", "--db", db, "--json"]).json(0);
-    assert_eq!(repaired["intact"], false);
+    assert_eq!([&repaired["intact"], &repaired["has_losses"]], [false, false]);
     assert_eq!(repaired["keyspaces"], serde_json::json!(["default", "more"]));
     assert!(esker(&["scan", "--db", db]).out == expected);
     esker(&["verify", "--db", db]).text(0);
@@ -112,7 +112,7 @@ fn a_whole_store_is_not_changed_by_a_repair_and_a_damaged_table_loses_only_what_
     std::fs::write(&table, bytes).unwrap();
     assert_eq!(esker(&["verify", "--db", db]).status, 1);
     let report = esker(&["repair", "--db", db]);
-    assert!(report.text(0).contains(table.file_name().unwrap().to_str().unwrap()), "{report:?}");
+    assert!(report.text(1).contains(table.file_name().unwrap().to_str().unwrap()), "{report:?}");
     esker(&["verify", "--db", db]).text(0);
     let all = std::fs::read_to_string(data_set()).unwrap();
     let all: std::collections::HashSet<&str> = all.lines().collect();

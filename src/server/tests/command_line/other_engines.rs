@@ -120,7 +120,8 @@ fn a_damaged_store_is_repaired_whatever_lies_beside_it() {
             .into_iter()
             .filter(|(path, _)| is_lost(path))
             .for_each(|(path, _)| fs::remove_file(path).unwrap());
-        esker(&["repair", "--db", db]).text(0);
+        // The mirror stands in for the MANIFEST, and shows that the log is missing.
+        esker(&["repair", "--db", db]).text(lost.contains(&".wal").into());
         assert_eq!(esker(&["get", "--db", db, "a"]).text(0), "1\n", "{lost:?}");
     }
 }
