@@ -107,8 +107,8 @@ impl TableFormat for LevelDbFormat {
 struct LevelDb;
 
 impl Dialect for LevelDb {
-    fn checksum(&self, framed: &[u8], _offset: u64) -> Option<u32> {
-        Some(masked_crc(framed))
+    fn checksum(&self, framed: &[u8], _offset: u64) -> u32 {
+        masked_crc(framed)
     }
 
     fn decompress(&self, codec: u8, payload: &[u8], _is_data: bool) -> Result<Slice, DecompressError> {

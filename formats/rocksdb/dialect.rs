@@ -36,7 +36,7 @@ impl RocksDb {
 }
 
 impl Dialect for RocksDb {
-    fn checksum(&self, framed: &[u8], offset: u64) -> Option<u32> {
+    fn checksum(&self, framed: &[u8], offset: u64) -> u32 {
         self.footer.checksum(framed, offset)
     }
 

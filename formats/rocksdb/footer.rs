@@ -77,7 +77,7 @@ impl Footer {
         };
         if version > NEWEST || checksum_kind > XXH3 {
             return Err(TableError::unsupported(format!(
-                "it has format_version {version} and checksum type {checksum_kind}, and Esker knows them up to {NEWEST} and {XXH3}"
+                "it has format_version {version} and checksum type {checksum_kind}, and Esker knows them up to {NEWEST} and {XXH3}; it is from a newer RocksDB, or its footer is damaged"
             )));
         }
         let (mut footer, mut fields) = (
@@ -94,7 +94,7 @@ impl Footer {
         without_checksum[5..9].fill(0);
         footer.salt = salt;
         let offset = at.checked_sub(u64::from(len) + FRAME as u64);
-        let is_intact = footer.checksum(&without_checksum, at).is_none_or(|found| found == checksum);
+        let is_intact = footer.checksum(&without_checksum, at) == checksum;
         let metaindex = offset.filter(|_| is_intact).and_then(|offset| Handle::new(offset, len.into()));
         footer.metaindex = metaindex.ok_or_else(|| damaged("the footer's checksum is wrong"))?;
         if bytes[VERSION_AT - 8..VERSION_AT] != [0; 8] {
@@ -103,18 +103,20 @@ impl Footer {
         Ok(footer)
     }
 
-    /// The checksum of the bytes at `offset`, if the table has checksums.
-    pub(crate) fn checksum(&self, bytes: &[u8], offset: u64) -> Option<u32> {
+    /// The checksum of the bytes at `offset`.
+    pub(crate) fn checksum(&self, bytes: &[u8], offset: u64) -> u32 {
         let plain = match self.checksum_kind {
             CRC32C => masked_crc(bytes),
             2 => xxh32(bytes, 0),
             3 => xxh64(bytes, 0) as u32,
-            XXH3 => bytes
-                .split_last()
-                .map(|(&last, front)| xxh3_64(front) as u32 ^ u32::from(last).wrapping_mul(0x6b90_83d9))?,
-            _ => return None,
+            XXH3 => bytes.split_last().map_or(0, |(&last, front)| {
+                xxh3_64(front) as u32 ^ u32::from(last).wrapping_mul(0x6b90_83d9)
+            }),
+            // A table without checksums stores this in their place. It is compared too, or one flipped bit
+            // of the footer would turn off all checks.
+            _ => 0,
         };
         let place = (offset as u32).wrapping_add((offset >> 32) as u32);
-        Some(plain.wrapping_add(if self.salt == 0 { 0 } else { self.salt ^ place }))
+        plain.wrapping_add(if self.salt == 0 { 0 } else { self.salt ^ place })
     }
 }

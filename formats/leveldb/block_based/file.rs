@@ -46,9 +46,8 @@ impl Handle {
 
 /// How a table stores its blocks and entries.
 pub trait Dialect: Send + Sync {
-    /// The checksum of `framed`, the payload and the compression byte of the block at `offset`. `None` if the
-    /// table has none.
-    fn checksum(&self, framed: &[u8], offset: u64) -> Option<u32>;
+    /// The checksum of `framed`, the payload and the compression byte of the block at `offset`.
+    fn checksum(&self, framed: &[u8], offset: u64) -> u32;
 
     /// Decompresses a payload. `codec` is its compression byte, and not 0.
     ///
@@ -154,7 +153,7 @@ impl BlockFile {
     pub fn unpack(&self, handle: Handle, stored: Slice, is_data: bool) -> Result<Slice> {
         let (Handle { offset, .. }, len) = (handle, handle.len as usize);
         let found = self.dialect.checksum(&stored[..=len], offset);
-        if found.is_some_and(|found| stored[len + 1..] != found.to_le_bytes()) {
+        if stored[len + 1..] != found.to_le_bytes() {
             return Err(TableError::corruption(
                 offset,
                 format!("the checksum of a block of {len} bytes is wrong"),

@@ -3,7 +3,7 @@
 
 use esker_format_rocksdb::RocksDbFormat;
 use esker_table::codec::Compression;
-use esker_table::{BlockSource, TableFormat, WriteOptions};
+use esker_table::{BlockSource, Kind, TableFormat, Trailer, WriteOptions};
 use esker_table_conformance::{Subject, conformance};
 
 conformance!(lz4, RocksDbFormat::new(), WriteOptions::default().with_compression(Compression::Lz4));
@@ -15,6 +15,19 @@ fn other_codecs_and_no_filter() {
     for options in [WriteOptions::default().with_filter_bits(0), zstd] {
         esker_table_conformance::round_trip(&Subject { format: &RocksDbFormat::new(), options: &options });
     }
+}
+
+#[test]
+fn a_flipped_bit_of_the_footer_does_not_turn_off_the_checksums() {
+    const FOOTER_LEN: usize = 53;
+    let (format, mut file) = (RocksDbFormat::new(), Vec::new());
+    let mut writer = format.writer(Box::new(&mut file), &WriteOptions::default()).unwrap();
+    writer.add(b"key", Trailer::new(1, Kind::Put), b"value").unwrap();
+    writer.finish(Vec::new()).unwrap();
+    let checksum_kind_at = file.len() - FOOTER_LEN;
+    file[checksum_kind_at] ^= 1;
+    assert_eq!(file[checksum_kind_at], 0);
+    assert!(format.open(BlockSource::from_memory(file)).is_err_and(|error| error.is_corruption()));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::shape::Shape;
 use crate::recovery::{Check, ensure};
-use esker::{Cursor, Db, Slice};
+use esker::{Cursor, Db, Error, Slice};
 use esker_tests::tally::count;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -21,13 +21,19 @@ impl Damage {
     /// Returns `None` if a read has reported damage that may exist.
     pub(super) fn allows<T>(self, read: esker::Result<T>) -> Check<Option<T>> {
         match read {
-            Err(error) if self == Damage::Possible && error.is_corruption() => {
+            Err(error) if self == Damage::Possible && reports_damage(&error) => {
                 count("reads that were refused", 1);
                 Ok(None)
             }
             read => Ok(Some(read?)),
         }
     }
+}
+
+/// The version in a footer of RocksDB has no checksum, so a reader cannot tell damage from a newer version.
+fn reports_damage(error: &Error) -> bool {
+    error.is_corruption()
+        || matches!(error, Error::Unsupported { what, .. } if what.contains("format_version"))
 }
 
 pub(super) fn get(db: &Db, model: &Model, key: &[u8], damage: Damage) -> Check<Option<Slice>> {
