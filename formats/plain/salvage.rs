@@ -10,7 +10,7 @@
 //! content.
 
 use crate::data::{LINE_SUMS, PAGE};
-use crate::entry::{EntryLayout, UNIT};
+use crate::entry::{EntryLayout, MAX_HEADER, UNIT};
 use crate::index::{self, LEAF_GROUPS};
 use crate::{expected, sections};
 use esker_table::codec::checksum::crc32c;
@@ -23,9 +23,6 @@ use std::ops::Range;
 /// The search for the checksums tries pages from about this many places, because the first ones may be
 /// damaged too.
 const SAMPLES: usize = 16;
-
-/// The lengths and the trailer of an entry take no more bytes.
-const MAX_HEADER: usize = 32;
 
 /// Calls `each` for every entry in intact pages. After a damaged page, skips entries up to the start of the
 /// next group.

@@ -183,7 +183,7 @@ fn a_repair_of_a_damaged_table_stays_within_a_budget_that_is_smaller_than_the_ta
     const BUDGET: usize = 8 << 20;
     const PAIRS: usize = 24_000;
     let _alone = COUNTING.lock().unwrap();
-    for format in ["block", "dict"] {
+    for format in ["block", "plain"] {
         let dir = tempfile::tempdir().unwrap();
         let options = KeyspaceOptions::new().format(esker::ByLevel::all(format.to_owned()));
         let db = Db::builder().keyspace_defaults(options).open(dir.path()).unwrap();

@@ -148,7 +148,7 @@ impl Candidate {
         let mut found = scratch.sorter();
         if let Some(reader) = &self.reader {
             let mut entries = TableEntries::new(reader, self.seqno_override, bounds.cloned());
-            std::iter::from_fn(|| entries.next()).try_for_each(|entry| found.push(entry))?;
+            entries.salvage(&mut |entry| found.push(entry))?;
             for problem in &entries.problems {
                 check_shortage(&self.path, problem)?;
                 what.push(problem.to_string());

@@ -8,13 +8,16 @@ use esker_table::{
     Fragments, ReadOptions, Run, SeqNo, Slice, TableCursor, TableError, TableReader, Trailer, Verify,
 };
 use std::cmp::{Ordering, Reverse};
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::BinaryHeap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 /// How many entries of a table are read at a time.
 const RUN_ENTRIES: usize = 16;
+
+/// A salvage divides a table into at most so many parts.
+const MAX_PARTS: usize = 1 << 20;
 
 /// How many damaged parts of a table are named.
 const MAX_PROBLEMS: usize = 16;
@@ -54,23 +57,26 @@ pub(crate) fn clip(tombstones: &Fragments, table: &FileMeta) -> Fragments {
     tombstones.clip(Some(&table.smallest), Some(&table.end()))
 }
 
-/// The intact entries of a table, ascending. The table is read in parts of about one block. If a part cannot
-/// be read to its end, the rest is read backwards from its end, so that only damaged blocks are lost.
+/// Reads the entries of a table, and holds only a few of them at a time.
 pub(crate) struct TableEntries {
+    reader: Arc<dyn TableReader>,
     cursor: Box<dyn TableCursor>,
     run: Run,
-    /// Keys that divide the table into parts.
-    points: Vec<Vec<u8>>,
-    part: usize,
-    queue: VecDeque<Entry>,
-    /// The last entry read, to check the order across parts.
+    /// How many entries of `run` are taken.
+    taken: usize,
+    /// Where the next read seeks: a key, or the start of the table. `None` to go on.
+    seek: Option<Option<Vec<u8>>>,
+    /// The highest entry read, to check the order.
     last: Option<Entry>,
     seqno_override: Option<SeqNo>,
     /// Entries outside of the bounds in this record do not count.
     bounds: Option<Arc<FileMeta>>,
-    /// The damage that was skipped.
+    /// The damage that was met.
     pub(crate) problems: Vec<TableError>,
 }
+
+/// Receives the intact entries of a damaged table.
+type Each<'a> = dyn FnMut(Entry) -> Result<(), Error> + 'a;
 
 impl TableEntries {
     pub(crate) fn new(
@@ -80,60 +86,60 @@ impl TableEntries {
     ) -> TableEntries {
         let options =
             ReadOptions::default().with_verify(Verify::Always).with_fill_cache(false).with_sequential(true);
-        let parts = usize::try_from(reader.properties().data_blocks).unwrap_or(usize::MAX);
-        let mut problems = Vec::new();
-        let points = reader.split_points(parts.clamp(1, 1 << 20)).unwrap_or_else(|error| {
-            problems.push(error);
-            Vec::new()
-        });
         TableEntries {
+            reader: Arc::clone(reader),
             cursor: Arc::clone(reader).cursor(&options),
             run: Run::new(),
-            points,
-            part: 0,
-            queue: VecDeque::new(),
+            taken: 0,
+            seek: Some(None),
             last: None,
             seqno_override,
             bounds,
-            problems,
+            problems: Vec::new(),
         }
     }
 
+    /// The next entry, ascending. Ends at the first damage.
     pub(crate) fn next(&mut self) -> Option<Entry> {
-        loop {
-            while let Some(mut entry) = self.queue.pop_front() {
-                if self.bounds.as_ref().is_some_and(|bounds| !bounds.contains(&entry.key)) {
-                    continue;
-                }
-                if let Some(seqno) = self.seqno_override {
-                    entry.trailer = entry.trailer.with_seqno(seqno);
-                }
+        while self.problems.is_empty() {
+            let entry = self.forward(None).map_err(|error| self.note(error)).ok()??;
+            if let Some(entry) = self.counted(entry) {
                 return Some(entry);
             }
-            if self.part > self.points.len() {
-                return None;
-            }
-            self.read_part();
-            self.part += 1;
         }
+        None
     }
 
-    fn read_part(&mut self) {
-        let from = self.part.checked_sub(1).map(|i| self.points[i].clone());
-        let to = self.points.get(self.part).cloned();
-        let mut found = Vec::new();
-        if let Err(error) = self.forward(from.as_deref(), to.as_deref(), &mut found) {
-            self.note(error);
-            let mut rest = Vec::new();
-            if let Err(error) = self.backward(from.as_deref(), to.as_deref(), found.last(), &mut rest) {
-                self.note(error);
+    /// Calls `each` for all intact entries, in any order. The table is read in parts of about one block. If a
+    /// part cannot be read to its end, the rest is read backwards, so that only damaged blocks are lost.
+    pub(crate) fn salvage(&mut self, each: &mut Each<'_>) -> Result<(), Error> {
+        let parts = usize::try_from(self.reader.properties().data_blocks).unwrap_or(usize::MAX);
+        let points = self.reader.split_points(parts.clamp(1, MAX_PARTS));
+        let points = points.map_err(|error| self.note(error)).unwrap_or_default();
+        for part in 0..=points.len() {
+            let from = part.checked_sub(1).map(|before| &points[before][..]);
+            let to = points.get(part).map(Vec::as_slice);
+            self.seek = Some(from.map(<[u8]>::to_vec));
+            loop {
+                match self.forward(to) {
+                    Ok(Some(entry)) => self.counted(entry).into_iter().try_for_each(&mut *each)?,
+                    Ok(None) => break,
+                    Err(error) => {
+                        self.note(error);
+                        self.backward(from, to, each)?;
+                        break;
+                    }
+                }
             }
-            found.extend(rest.into_iter().rev());
         }
-        if let Some(last) = found.last() {
-            self.last = Some(last.clone());
-        }
-        self.queue.extend(found);
+        Ok(())
+    }
+
+    /// The entry as the store counts it, if it does.
+    fn counted(&self, entry: Entry) -> Option<Entry> {
+        let trailer = self.seqno_override.map_or(entry.trailer, |seqno| entry.trailer.with_seqno(seqno));
+        let is_inside = self.bounds.as_ref().is_none_or(|bounds| bounds.contains(&entry.key));
+        is_inside.then_some(Entry { trailer, ..entry })
     }
 
     fn note(&mut self, error: TableError) {
@@ -144,62 +150,55 @@ impl TableEntries {
         }
     }
 
-    /// Reads a part from its start until its end or an error.
-    fn forward(
-        &mut self,
-        from: Option<&[u8]>,
-        to: Option<&[u8]>,
-        found: &mut Vec<Entry>,
-    ) -> Result<(), TableError> {
-        match from {
-            Some(key) => self.cursor.seek(key, Trailer::FIRST, &mut self.run, RUN_ENTRIES)?,
-            None => self.cursor.first(&mut self.run, RUN_ENTRIES)?,
-        }
-        while !self.run.is_empty() {
-            for i in 0..self.run.len() {
-                if to.is_some_and(|to| self.run.key(i) >= to) {
-                    return Ok(());
-                }
-                let entry = entry_at(&self.run, i);
-                if found.last().or(self.last.as_ref()).is_some_and(|before| before.order(&entry).is_ge()) {
-                    return Err(TableError::corruption(0, "its entries are out of order"));
-                }
-                if !is_in_tables(entry.trailer) {
-                    return Err(TableError::corruption(0, format!("an entry of kind {:?}", entry.trailer)));
-                }
-                found.push(entry);
+    /// Reads the next entry, if its key lies before `to`.
+    fn forward(&mut self, to: Option<&[u8]>) -> Result<Option<Entry>, TableError> {
+        if self.seek.is_some() || (self.taken == self.run.len() && !self.run.is_empty()) {
+            self.taken = 0;
+            match self.seek.take() {
+                Some(Some(key)) => self.cursor.seek(&key, Trailer::FIRST, &mut self.run, RUN_ENTRIES)?,
+                Some(None) => self.cursor.first(&mut self.run, RUN_ENTRIES)?,
+                None => self.cursor.next(&mut self.run, RUN_ENTRIES)?,
             }
-            self.cursor.next(&mut self.run, RUN_ENTRIES)?;
         }
-        Ok(())
+        if self.run.is_empty() || to.is_some_and(|to| self.run.key(self.taken) >= to) {
+            return Ok(None);
+        }
+        let entry = entry_at(&self.run, self.taken);
+        self.taken += 1;
+        if self.last.as_ref().is_some_and(|before| before.order(&entry).is_ge()) {
+            return Err(TableError::corruption(0, "its entries are out of order"));
+        }
+        if !is_in_tables(entry.trailer) {
+            return Err(TableError::corruption(0, format!("an entry of kind {:?}", entry.trailer)));
+        }
+        self.last = Some(entry.clone());
+        Ok(Some(entry))
     }
 
-    /// Reads a part backwards from its end until an error, or until it meets `reached`, the last entry that
-    /// the forward pass read.
-    fn backward(
-        &mut self,
-        from: Option<&[u8]>,
-        to: Option<&[u8]>,
-        reached: Option<&Entry>,
-        rest: &mut Vec<Entry>,
-    ) -> Result<(), TableError> {
-        let reached = reached.or(self.last.as_ref());
-        match to {
-            Some(key) => self.cursor.seek_before(key, Trailer::FIRST, &mut self.run, RUN_ENTRIES)?,
-            None => self.cursor.last(&mut self.run, RUN_ENTRIES)?,
-        }
-        while !self.run.is_empty() {
+    /// Reads a part backwards from its end until an error, or until it meets the last entry that was read
+    /// forwards.
+    fn backward(&mut self, from: Option<&[u8]>, to: Option<&[u8]>, each: &mut Each<'_>) -> Result<(), Error> {
+        let reached = self.last.clone();
+        let mut later: Option<Entry> = None;
+        let mut read = match to {
+            Some(key) => self.cursor.seek_before(key, Trailer::FIRST, &mut self.run, RUN_ENTRIES),
+            None => self.cursor.last(&mut self.run, RUN_ENTRIES),
+        };
+        while read.map_err(|error| self.note(error)).is_ok() && !self.run.is_empty() {
             for i in (0..self.run.len()).rev() {
                 let entry = entry_at(&self.run, i);
-                let again = reached.is_some_and(|reached| entry.order(reached).is_le());
+                let again = reached.as_ref().is_some_and(|reached| entry.order(reached).is_le());
                 let outside = from.is_some_and(|from| &entry.key[..] < from);
-                let inverted = rest.last().is_some_and(|next: &Entry| entry.order(next).is_ge());
+                let inverted = later.as_ref().is_some_and(|later| entry.order(later).is_ge());
                 if again || outside || inverted {
                     return Ok(());
                 }
-                rest.push(entry);
+                if later.replace(entry.clone()).is_none() {
+                    self.last = Some(entry.clone());
+                }
+                self.counted(entry).into_iter().try_for_each(&mut *each)?;
             }
-            self.cursor.prev(&mut self.run, RUN_ENTRIES)?;
+            read = self.cursor.prev(&mut self.run, RUN_ENTRIES);
         }
         Ok(())
     }
