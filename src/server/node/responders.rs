@@ -96,9 +96,13 @@ impl Drop for BatchResponder {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use esker::testing::SimEnv;
     use esker::{Durability, Slice};
+    use esker_cluster::causality::ConflictMode;
     use esker_cluster::request::Level;
-    use esker_cluster::store::{Change, KeyspaceId};
+    use esker_cluster::store::{
+        Change, Continuity, KeyspaceDefinition, KeyspaceId, Pair, StoreConfig, StoreOperation,
+    };
     use std::sync::Mutex;
     use std::time::Duration;
 
@@ -120,6 +124,29 @@ mod tests {
             durability: Durability::Synced,
             timeout: Duration::from_secs(1),
         }
+    }
+
+    #[test]
+    fn a_read_is_answered_once_the_write_of_its_key_is_durable() {
+        let config = StoreConfig { env: Arc::new(SimEnv::new()), ..StoreConfig::default() };
+        let store = Store::open("store", config, Continuity { fingerprint: 1, boot: 1 }, 1, 1).unwrap();
+        let (id, name, mode) = (KeyspaceId(0), "k".to_owned(), ConflictMode::Causal);
+        let keyspaces = vec![KeyspaceDefinition { id, name, mode, replicas: 1 }];
+        store.execute(StoreOperation::KeepClusterState { bytes: Vec::new(), keyspaces, gained: None });
+        let paid = Pair { key: "order".into(), value: "paid".into(), expires_at: None };
+        store.put_all(id, &[paid], 1, Durability::Synced).unwrap();
+
+        let (store, heard) = (Arc::new(store), Arc::new(Heard::default()));
+        let get = |key: &str| Operation::Get { key: key.into(), context: None };
+        let scan = Operation::Scan { from: Vec::new(), limit: 1, values: true };
+        for (number, read) in [get("order"), scan, get("other")].map(request).iter().enumerate() {
+            let to = Responder::Batch(BatchResponder::new(read, heard.clone(), number));
+            to.after_sync(&store, read).answer(Response::Scanned { pairs: Vec::new(), next: None });
+        }
+        let answered = || Vec::from_iter(heard.0.lock().unwrap().iter().map(|(number, _)| *number));
+        assert_eq!(answered(), [2]);
+        store.db().sync().unwrap();
+        assert_eq!(answered(), [2, 0, 1]);
     }
 
     #[test]
