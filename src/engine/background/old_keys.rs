@@ -28,7 +28,7 @@ use std::sync::Arc;
 pub(crate) fn change_key(core: &Core, master: MasterKey) -> Result<()> {
     replace_keyring(core, |keyring| keyring.with_new_key(master))?;
     // The edit that records the segment also begins a new MANIFEST.
-    core.note_failure(core.committer.begin_new_segment())
+    core.note_failure(core.committer.begin_new_segment()).map_err(Error::with_unknown_outcome)
 }
 
 fn replace_keyring(core: &Core, change: impl FnOnce(&Keyring) -> io::Result<Keyring>) -> Result<()> {
@@ -39,7 +39,7 @@ fn replace_keyring(core: &Core, change: impl FnOnce(&Keyring) -> io::Result<Keyr
     // After a close, another process may have the directory.
     let _open = std_lock(&core.locks.closing);
     store.health.check_writable()?;
-    key_file::write(&*store.env, &store.dir, &new.wrapped)?;
+    key_file::write(&*store.env, &store.dir, &new.wrapped).map_err(Error::with_unknown_outcome)?;
     store.keys().replace(new);
     Ok(())
 }

@@ -108,7 +108,8 @@ impl Db {
             let flushed = core.store.versions.with_state(|state| state.last_seqno + 1);
             anchor = retention.locate(&core.committer, flushed.clamp(before.since, position))?;
         }
-        retention.shrink(&core.store, |ledger| ledger.keep(name, anchor)).and(settled)
+        retention.shrink(&core.store, |ledger| ledger.keep(name, anchor))?;
+        settled.map_err(Error::with_unknown_outcome)
     }
 
     /// Limits the log that is kept for a subscription to `max_bytes`, or ends the limit. The limit is
@@ -126,11 +127,11 @@ impl Db {
         if core.read_only {
             core.store.health.check_writable()?;
         }
-        retention.amend(&core.store, |ledger| {
+        retention.add(&core.store, |ledger| {
             ledger.limits.remove(name);
             ledger.limits.extend(max_bytes.map(|bytes| (name.to_owned(), bytes)));
         })?;
-        retention.apply_limits(&core.store)
+        retention.apply_limits(&core.store).map_err(Error::with_unknown_outcome)
     }
 
     /// Ends a subscription, and removes the changes that no other reader needs. Returns whether the

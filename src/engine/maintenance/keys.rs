@@ -39,8 +39,8 @@ impl Db {
     /// [`MasterKey::or`].
     ///
     /// # Errors
-    /// `Invalid` if the store is not encrypted. `ReadOnly`, `Closed`, `Io`. After an error or a crash, either
-    /// the old key or the new one opens the store.
+    /// `Invalid` if the store is not encrypted. `ReadOnly`, `Closed`, `Io`. After a crash, or an error whose
+    /// [outcome is unknown](Error::is_outcome_unknown), keep both keys: one of them opens the store.
     ///
     /// ```
     /// # #[cfg(feature = "encryption")] {

@@ -298,16 +298,19 @@ impl Retention {
     pub(crate) fn shrink(&mut self, store: &StoreContext, change: impl Fn(&mut Ledger)) -> Result<()> {
         match self.amend(store, &change) {
             Err(error) if error.is_out_of_space() => change(&mut self.ledger),
-            amended => amended?,
+            amended => amended.map_err(Error::with_unknown_outcome)?,
         }
         self.prune(store);
-        self.amend(store, |_| ())
+        self.amend(store, |_| ()).map_err(Error::with_unknown_outcome)
     }
 
     /// Like [`amend`](Retention::amend), for a `change` that adds an entry. After an error, tries to restore
     /// the old file, because the failed write may have left the entry there.
     pub(crate) fn add(&mut self, store: &StoreContext, change: impl FnOnce(&mut Ledger)) -> Result<()> {
-        self.amend(store, change).inspect_err(|_| drop(self.amend(store, |_| ())))
+        self.amend(store, change).map_err(|error| match self.amend(store, |_| ()) {
+            Ok(()) => error,
+            Err(_) => error.with_unknown_outcome(),
+        })
     }
 
     /// Returns the first mark in `seqnos`, ignoring marks whose MANIFEST edit failed.

@@ -174,6 +174,10 @@ impl World {
             (_, 0) => call!(Db::create_keyspace(db, name, options)),
             _ => call!(Db::keyspace_or_create(db, name, options)),
         };
+        if created.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
+            self.undefine(keyspace);
+            return ok("create_keyspace", created).map(drop);
+        }
         let handle = ok("create_keyspace", created)?;
         (open.id, open.is_recorded, open.is_in_doubt, open.handle) = (handle.id(), true, false, Some(handle));
         Ok(())
@@ -184,12 +188,14 @@ impl World {
         if keyspace == 0 {
             return refused!(db.drop_keyspace(NAMES[0]), Error::Invalid { .. });
         }
-        let Some(Open { handle: Some(handle), is_in_doubt, .. }) = &mut self.open[keyspace] else {
+        let Some(Open { handle: Some(handle), .. }) = &self.open[keyspace] else {
             return refused!(db.drop_keyspace(NAMES[keyspace]), Error::NoSuchKeyspace { .. });
         };
-        *is_in_doubt = true;
         let (handle, before) = (handle.clone(), self.before_commit()?);
-        ok("drop_keyspace", call!(Db::drop_keyspace(&db, handle.name())))?;
+        let dropped = call!(Db::drop_keyspace(&db, handle.name()));
+        let is_in_doubt = dropped.as_ref().is_err_and(Error::is_outcome_unknown);
+        self.open[keyspace].iter_mut().for_each(|open| open.is_in_doubt = is_in_doubt);
+        ok("drop_keyspace", dropped)?;
         self.undefine(keyspace);
         self.history.synced();
         self.record(before, crate::history::Path::Tables)?;
@@ -212,11 +218,14 @@ impl World {
             return refused!(db.rename_keyspace(&from, &to), Error::Invalid { .. });
         }
         self.reader.iter_mut().for_each(|reader| reader.feeds.clear());
-        if let Some(open) = &mut self.open[keyspace] {
+        let renamed = call!(Db::rename_keyspace(&db, &from, &to));
+        if let Some(open) = &mut self.open[keyspace]
+            && renamed.as_ref().err().is_none_or(Error::is_outcome_unknown)
+        {
             open.new_name = Some(to.clone());
             open.names.push(to.clone());
         }
-        ok("rename_keyspace", call!(Db::rename_keyspace(&db, &from, &to)))?;
+        ok("rename_keyspace", renamed)?;
         self.history.synced();
         self.history.rename(keyspace, &to);
         self.state.trees[keyspace].iter_mut().for_each(|tree| tree.name = to.clone());
