@@ -303,7 +303,8 @@ fn a_reader_makes_no_call_that_changes_anything() {
         !reader.catch_up().unwrap() && reader.len().unwrap() == 2 && reader.verify().unwrap().is_intact()
     );
     reader.close().unwrap();
-    let reads = ["Open", "Map", "Read", "Populate", "FileLen", "ReadDir"];
+    // A sync changes no file, and needs no right to write.
+    let reads = ["Open", "Map", "Read", "Populate", "FileLen", "ReadDir", "Sync"];
     let others: Vec<_> =
         env.trace().into_iter().filter(|call| !reads.contains(&&*format!("{:?}", call.op))).collect();
     assert!(others.is_empty(), "{others:?}");
