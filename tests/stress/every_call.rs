@@ -66,6 +66,9 @@ fn failures(call: u64) -> Vec<Failure> {
         Trouble::At(call, Fault::NoSpace),
         Trouble::From(call, Fault::FailedSync),
         Trouble::From(call, Fault::NoSpace),
+        Trouble::Shortage(call, Fault::NoDescriptors),
+        Trouble::Shortage(call, Fault::NoInodes),
+        Trouble::Shortage(call, Fault::NoMaps),
     ];
     let errors =
         errors.map(|trouble| (trouble, [Reopen::Drop, ends[random.index(ends.len())]][random.index(2)]));

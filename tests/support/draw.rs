@@ -430,11 +430,13 @@ impl Draw<'_> {
         let call = u64::from(self.bytes.u8()) >> self.bytes.below(8);
         let fault =
             self.bytes.pick(&[Fault::Stop, Fault::Stop, Fault::Io, Fault::NoSpace, Fault::FailedSync]);
+        let lack = self.bytes.pick(&[Fault::NoDescriptors, Fault::NoInodes, Fault::NoMaps]);
         let trouble = self.bytes.pick(&[
             Trouble::At(call, fault),
             Trouble::At(call, fault),
             Trouble::From(call, fault),
             Trouble::Room(call << 10),
+            Trouble::Shortage(call, lack),
         ]);
         Failure {
             trouble,

@@ -169,6 +169,9 @@ pub enum Trouble {
     At(u64, Fault),
     /// All calls from this one on fail.
     From(u64, Fault),
+    /// All calls from this one on lack descriptors, inodes or maps, and so does background work for a while
+    /// afterwards. Then the store must go on by itself.
+    Shortage(u64, Fault),
     /// The disk has only this many free bytes.
     Room(u64),
     /// The free space is this percentage of the tables, so that compactions go in slices. The power fails at

@@ -9,13 +9,15 @@ use crate::tally::count;
 use esker::testing::Fault;
 
 /// By then, a store has looked for space again.
-const RETRY_SECONDS: u64 = 60;
+pub(super) const RETRY_SECONDS: u64 = 60;
 
 impl World {
     /// Runs an operation with its failure, and recovers if the store reports one.
     pub(super) fn attempt(&mut self, op: &Op) -> Check {
         let failure = if let Op::Failing(failure, _) = op { Some(*failure) } else { None };
+        let was_sound = self.is_sound();
         let result = self.with_trouble(failure.map(|failure| failure.trouble), |world| world.step(op));
+        let result = if was_sound { self.outlast(failure, result) } else { result };
         match result.and_then(|()| self.look()).and_then(|()| self.check_bounds()) {
             Err(halt) if halt.blames_disk && self.has_failed() => {
                 ok(format!("after \"{}\"", halt.what), self.survive(failure))?
@@ -70,7 +72,9 @@ impl World {
     pub(super) fn arm(&self) {
         match self.trouble {
             Some(Trouble::At(call, fault)) => self.env.fail_at(self.env.calls() + call, fault),
-            Some(Trouble::From(call, fault)) => self.env.fail_from(self.env.calls() + call, fault),
+            Some(Trouble::From(call, fault) | Trouble::Shortage(call, fault)) => {
+                self.env.fail_from(self.env.calls() + call, fault)
+            }
             Some(Trouble::Room(bytes)) => self.env.set_capacity(Some(self.env.used_space() + bytes)),
             Some(Trouble::Tight(percent, call)) => {
                 let (_, tables) = self.files_with(".sst");
@@ -111,13 +115,13 @@ impl World {
         };
         let put = Write(keyspace, Edit::Put(Key(b"after a failure".to_vec()), self.fresh_value(20)));
         let how = How { waits: Some(Waits { synced: true, ..Waits::default() }), ..How::PLAIN };
-        if self.env.faults_fired() > 0 || self.store.workers != Workers::Stepped {
+        if self.env.faults_fired() > self.outlasted_faults || self.store.workers != Workers::Stepped {
             return tolerate(self.write(&[put], how));
         }
-        // Only space was lacking, and it is back.
+        // There was only a shortage, and it is over.
         self.move_clock(RETRY_SECONDS);
         let written = self.settle().and_then(|()| self.write(&[put], how));
-        ok("with space again", written.map_err(|halt| halt.what))
+        ok("after a shortage", written.map_err(|halt| halt.what))
     }
 }
 

@@ -10,13 +10,15 @@ pub(super) struct Halt {
     /// Whether the engine reported a failure of the disk. That is right if the case has caused one. Anything
     /// else is a finding.
     pub(super) blames_disk: bool,
+    /// Whether it said that the failure passes by itself.
+    pub(super) is_shortage: bool,
 }
 
 pub(super) type Check<T = ()> = Result<T, Halt>;
 
 impl From<String> for Halt {
     fn from(what: String) -> Halt {
-        Halt { what, blames_disk: false }
+        Halt { what, blames_disk: false, is_shortage: false }
     }
 }
 
@@ -25,13 +27,15 @@ impl From<Error> for Halt {
         Halt {
             what: error.to_string(),
             blames_disk: matches!(error, Error::Io { .. } | Error::ReadOnly { .. }),
+            is_shortage: error.is_shortage(),
         }
     }
 }
 
 impl From<std::io::Error> for Halt {
     fn from(error: std::io::Error) -> Halt {
-        Halt { what: error.to_string(), blames_disk: true }
+        // The case has made the call itself.
+        Halt { what: error.to_string(), blames_disk: true, is_shortage: true }
     }
 }
 

@@ -123,6 +123,7 @@ impl World {
         old.fail_from(0, esker::testing::Fault::Stop);
         self.reader = None;
         self.lacked_room = false;
+        self.outlasted_faults = 0;
         self.let_go();
         self.arm();
     }

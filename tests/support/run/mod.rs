@@ -19,6 +19,7 @@ mod reader;
 mod reads;
 mod recovery;
 mod routes;
+mod shortages;
 mod small_disk;
 mod updates;
 mod upkeep;
@@ -99,6 +100,8 @@ struct World {
     /// Whether an operation has failed on a disk with little room. The store may refuse it before any call
     /// fails.
     lacked_room: bool,
+    /// How many of the failed calls belong to shortages that the store has got over.
+    outlasted_faults: u64,
     /// Whether a keyspace was created since the last builder was made.
     has_created: Arc<AtomicBool>,
     /// What is known of the files while the store is not open.
@@ -153,6 +156,7 @@ impl World {
             copies: Default::default(),
             trouble: None,
             lacked_room: false,
+            outlasted_faults: 0,
             has_created: Arc::default(),
             replayed_bytes: 0,
             left: life::Left::Nothing,

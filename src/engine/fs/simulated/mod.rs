@@ -387,7 +387,7 @@ impl SimEnv {
         act: impl FnOnce(&mut disk::File),
     ) -> io::Result<()> {
         let (mut state, fault) = self.begin(op, path, len)?;
-        if fault != Some(Fault::Io) {
+        if !matches!(fault, Some(Fault::Io | Fault::NoDescriptors)) {
             let file = state.disk.file_at(path)?;
             act(file);
             match fault {
