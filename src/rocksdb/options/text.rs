@@ -63,7 +63,8 @@ const UNSIGNED_LIMITS: [&str; 4] =
     ["WAL_size_limit_MB", "WAL_ttl_seconds", "max_data_files_size", "max_table_files_size"];
 
 /// The mapped and refused options that are true or false.
-const FLAGS: &str = "allow_2pc allow_compaction atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
+const FLAGS: &str = "allow_2pc allow_compaction allow_mmap_reads allow_mmap_writes atomic_flush create_if_missing \
+    create_missing_column_families disable_auto_compactions \
     disallow_memtable_writes enable_blob_files error_if_exists esker_accept_loss esker_strict_fifo \
     esker_take_over no_block_cache use_delta_encoding";
 
