@@ -179,7 +179,7 @@ impl Handle {
         }
         core.scrubber.stop();
         // If the disk was full, it may have space again.
-        if health.is_out_of_space() {
+        if health.is_short() {
             core.remove_obsolete();
         }
         let mut result = match committer.resume() {

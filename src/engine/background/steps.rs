@@ -86,7 +86,7 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
 /// A store that is read-only for lack of space still removes what nobody needs. Only durable edits have made
 /// it so.
 fn free_for_log(core: &Core) {
-    if core.store.health.is_out_of_space() {
+    if core.store.health.is_short() {
         core.remove_obsolete();
         core.remove_old_segments();
     }

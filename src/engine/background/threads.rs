@@ -206,7 +206,7 @@ fn is_timed(core: &Core, duty: Duty) -> bool {
     let expires =
         |one: &Arc<KeyspaceState>| one.ttl_buckets.has_ttl() || (duty != Duty::Flush && is_purged(one));
     duty == Duty::Sync
-        || core.store.health.is_out_of_space()
+        || core.store.health.is_short()
         || core.store.health.full_disk.is_full()
         || core.all_keyspaces().iter().any(expires)
 }

@@ -16,7 +16,7 @@ use crate::sync::{AtomicU8, Mutex, Ordering, lock};
 const WRITABLE: u8 = 0;
 const READ_ONLY: u8 = 1;
 const CLOSED: u8 = 2;
-const OUT_OF_SPACE: u8 = 3;
+const SHORT: u8 = 3;
 
 /// The state of a store: writable, read-only (with the reason), or closed. A read-only store becomes writable
 /// again only if a shortage was the reason.
@@ -85,7 +85,7 @@ impl Health {
         let change =
             |from| self.state.compare_exchange(from, READ_ONLY, Ordering::AcqRel, Ordering::Acquire).is_ok();
         let was_writable = change(WRITABLE);
-        if was_writable || change(OUT_OF_SPACE) {
+        if was_writable || change(SHORT) {
             *reason = match error {
                 // Do not suggest that reopening recovers the data. Another process has written to the store,
                 // or files were removed, so acknowledged writes may be lost.
@@ -98,10 +98,10 @@ impl Health {
 
     /// Makes the store read-only until a shortage [is over](Health::recover). Returns whether the store was
     /// writable until now.
-    pub(crate) fn run_out_of_space(&self, error: &Error) -> bool {
+    pub(crate) fn run_short(&self, error: &Error) -> bool {
         let mut reason = lock(&self.reason);
         let is_new =
-            self.state.compare_exchange(WRITABLE, OUT_OF_SPACE, Ordering::AcqRel, Ordering::Acquire).is_ok();
+            self.state.compare_exchange(WRITABLE, SHORT, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if is_new {
             let prefix = error.shortage_prefix();
             *reason = format!("{prefix}: {error}; writing goes on by itself once there is room");
@@ -109,8 +109,8 @@ impl Health {
         is_new
     }
 
-    pub(crate) fn is_out_of_space(&self) -> bool {
-        self.state.load(Ordering::Acquire) == OUT_OF_SPACE
+    pub(crate) fn is_short(&self) -> bool {
+        self.state.load(Ordering::Acquire) == SHORT
     }
 
     /// Whether the store will never accept writes again.
@@ -121,7 +121,7 @@ impl Health {
     /// Makes the store writable again if a shortage was the only reason for it to be read-only. Returns
     /// whether it did so.
     pub(crate) fn recover(&self) -> bool {
-        self.state.compare_exchange(OUT_OF_SPACE, WRITABLE, Ordering::AcqRel, Ordering::Acquire).is_ok()
+        self.state.compare_exchange(SHORT, WRITABLE, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
     /// Closes the store. Returns whether it was writable until now.
@@ -131,7 +131,7 @@ impl Health {
 
     /// Why the store is read-only, if it is.
     pub(crate) fn reason(&self) -> Option<String> {
-        let is_read_only = matches!(self.state.load(Ordering::Acquire), READ_ONLY | OUT_OF_SPACE);
+        let is_read_only = matches!(self.state.load(Ordering::Acquire), READ_ONLY | SHORT);
         is_read_only.then(|| lock(&self.reason).clone())
     }
 }

@@ -92,7 +92,7 @@ enum Log {
     Failed(String),
     /// Space, descriptors or memory ran out during an edit of MANIFEST `previous`; see
     /// [`VersionSet::resume`]. The files that the edit adds still have the temporary names in `unpublished`.
-    OutOfSpace {
+    Short {
         previous: u64,
         reason: String,
         unpublished: Vec<FileName>,
@@ -106,7 +106,7 @@ impl Log {
     fn check(&self) -> Result<()> {
         match self {
             Log::Open(_) => Ok(()),
-            Log::Failed(reason) | Log::OutOfSpace { reason, .. } => {
+            Log::Failed(reason) | Log::Short { reason, .. } => {
                 Err(Error::ReadOnly { reason: reason.clone() })
             }
             Log::Closed => Err(Error::Closed),
@@ -386,13 +386,13 @@ impl VersionSet {
 
     /// Whether a write failed, so that the content of the MANIFEST is unknown.
     pub(crate) fn has_failed(&self) -> bool {
-        matches!(*std_lock(&self.log), Log::Failed(_) | Log::OutOfSpace { .. })
+        matches!(*std_lock(&self.log), Log::Failed(_) | Log::Short { .. })
     }
 
     /// Whether a write failed only for a [shortage](Error::is_shortage). Edits are possible again after the
     /// set was [resumed](VersionSet::resume).
-    pub(crate) fn is_out_of_space(&self) -> bool {
-        matches!(*std_lock(&self.log), Log::OutOfSpace { .. })
+    pub(crate) fn is_short(&self) -> bool {
+        matches!(*std_lock(&self.log), Log::Short { .. })
     }
 
     /// Accepts edits again after a shortage. The failed edit may or may not be in the old MANIFEST, so
@@ -403,7 +403,7 @@ impl VersionSet {
     /// `Io`. If the shortage lasts, the call may be repeated.
     pub(crate) fn resume(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
-        let Log::OutOfSpace { previous, unpublished, .. } = &*log else { return Ok(()) };
+        let Log::Short { previous, unpublished, .. } = &*log else { return Ok(()) };
         match self.rewrite(*previous, false) {
             Ok(manifest) => {
                 for name in unpublished {
@@ -497,7 +497,7 @@ impl VersionSet {
             Log::Open(manifest) => (Recovery::Absolute, Some((manifest.number, manifest.len))),
             // Tolerate a torn tail. A failed write may have left one, or it was already there when the store
             // was opened.
-            Log::Loaded(..) | Log::Failed(_) | Log::OutOfSpace { .. } | Log::Closed => {
+            Log::Loaded(..) | Log::Failed(_) | Log::Short { .. } | Log::Closed => {
                 (Recovery::TolerateTornTail, None)
             }
         };
@@ -535,7 +535,7 @@ impl VersionSet {
                 log::replay(file, &path, &self.keys, number, Recovery::TolerateTornTail, &Arc::default())
                     .map(drop)
             }
-            Log::Failed(_) | Log::OutOfSpace { .. } | Log::Closed => Ok(()),
+            Log::Failed(_) | Log::Short { .. } | Log::Closed => Ok(()),
         }
     }
 
@@ -692,7 +692,7 @@ pub(crate) fn write_store(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreS
 fn after_failure(log: &Log, error: &Error, unpublished: &[DataFile<'_>]) -> Log {
     let reason = error.to_string();
     match log {
-        Log::Open(manifest) if error.is_shortage() => Log::OutOfSpace {
+        Log::Open(manifest) if error.is_shortage() => Log::Short {
             previous: manifest.number,
             reason: format!("{}: {reason}", error.shortage_prefix()),
             unpublished: unpublished.iter().map(|file| file.temporary_name()).collect(),

@@ -64,7 +64,7 @@ impl Core {
     /// See [`Stats::is_disk_full`](crate::stats::Stats::is_disk_full).
     pub(crate) fn is_disk_full(&self) -> bool {
         let health = &self.store.health;
-        (health.is_out_of_space() && health.check_writable().is_err_and(|error| error.is_out_of_space()))
+        (health.is_short() && health.check_writable().is_err_and(|error| error.is_out_of_space()))
             || (health.full_disk.is_full() && self.space().is_some_and(|space| self.still_refuses(&space)))
     }
 

@@ -13,8 +13,8 @@ impl Committer {
     }
 
     /// Makes the store read-only for a [shortage](Error::is_shortage), until it [resumes](Committer::resume).
-    pub(super) fn run_out_of_space(&self, error: &Error) {
-        let is_news = self.store.health.run_out_of_space(error);
+    pub(super) fn run_short(&self, error: &Error) {
+        let is_news = self.store.health.run_short(error);
         self.tell_read_only(error, is_news);
     }
 
@@ -28,13 +28,13 @@ impl Committer {
     }
 
     /// Whether only a [shortage](Error::is_shortage) caused the error, so that the operation can be repeated.
-    pub(super) fn is_want_of_space(&self, error: &Error) -> bool {
+    pub(super) fn is_passing(&self, error: &Error) -> bool {
         let versions = &self.store.versions;
         match error {
             // The error is also `ReadOnly` if another thread's MANIFEST edit has met one. The
             // version set knows whether that was the cause.
-            Error::ReadOnly { .. } => versions.is_out_of_space(),
-            _ => error.is_shortage() && (versions.is_out_of_space() || !versions.has_failed()),
+            Error::ReadOnly { .. } => versions.is_short(),
+            _ => error.is_shortage() && (versions.is_short() || !versions.has_failed()),
         }
     }
 
@@ -48,7 +48,7 @@ impl Committer {
             // became read-only.
             Error::Closed | Error::Busy { .. } | Error::ReadOnly { .. } => {}
             _ if error.is_shortage() && health.check_writable().is_err() => {}
-            _ if error.is_shortage() && versions.is_out_of_space() => self.run_out_of_space(error),
+            _ if error.is_shortage() && versions.is_short() => self.run_short(error),
             _ if error.is_shortage() && !versions.has_failed() => {
                 let retry = if error.is_out_of_space() {
                     Retry::after_pause(env.monotonic(), env.free_space(dir))

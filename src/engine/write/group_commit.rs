@@ -147,8 +147,8 @@ impl Committer {
     /// case. None of them was acknowledged as written.
     #[cold]
     pub(super) fn fail_to_write(&self, writer: &LogWriter, error: &Error) {
-        if self.is_want_of_space(error) && writer.segment.appends_again() {
-            self.run_out_of_space(error);
+        if self.is_passing(error) && writer.segment.appends_again() {
+            self.run_short(error);
         } else {
             self.fail(error);
         }

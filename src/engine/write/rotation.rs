@@ -225,12 +225,12 @@ impl Committer {
     /// no writes for another reason.
     pub(crate) fn resume(&self) -> Result<()> {
         let StoreContext { versions, events, health, .. } = &*self.store;
-        let Some(writer) = self.log.writer.as_ref().filter(|_| health.is_out_of_space()) else {
+        let Some(writer) = self.log.writer.as_ref().filter(|_| health.is_short()) else {
             return health.check_writable();
         };
         {
             let writer = &mut *self.lock_writer(writer);
-            if !health.is_out_of_space() {
+            if !health.is_short() {
                 return health.check_writable();
             }
             let resumed = versions
@@ -240,7 +240,7 @@ impl Committer {
                 .and_then(|()| writer.segment.try_room())
                 .and_then(|()| self.write_segments(writer));
             if let Err(error) = resumed {
-                if !self.is_want_of_space(&error) {
+                if !self.is_passing(&error) {
                     self.fail(&error);
                 }
                 return Err(error);
@@ -248,11 +248,11 @@ impl Committer {
             self.log.written.fetch_max(writer.unwritten_end, Ordering::AcqRel);
             health.recover();
             if let Err(error) = versions.check()
-                && versions.is_out_of_space()
+                && versions.is_short()
             {
                 // Meanwhile, another thread's MANIFEST edit did not fit on the disk. That thread could not
                 // report it, because the store was read-only already.
-                self.run_out_of_space(&error);
+                self.run_short(&error);
                 return Err(error);
             }
             events.emit(&Event::Writable);

@@ -134,7 +134,7 @@ impl Committer {
             // the callbacks and exits. If the disk was merely full, it keeps trying to resume instead.
             if self.store.health.check_writable().is_err() {
                 self.notify_done();
-                while self.store.health.is_out_of_space() {
+                while self.store.health.is_short() {
                     if self.requests.wait_to_retry() {
                         return;
                     }

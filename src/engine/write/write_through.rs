@@ -107,7 +107,7 @@ impl Committer {
             NotLogged::Refused(error) => Err(error),
             NotLogged::Failed(writer, error) => {
                 self.fail_to_write(&writer, &error);
-                let is_gone = self.store.health.is_out_of_space() && writer.segment.cut_off_rest().is_ok();
+                let is_gone = self.store.health.is_short() && writer.segment.cut_off_rest().is_ok();
                 Err(if is_gone { error } else { error.with_unknown_outcome() })
             }
         }
