@@ -100,6 +100,12 @@ impl FullDisk {
         self.is_full() && retry().is_some_and(|retry| now < retry.at)
     }
 
+    /// Whether a pause is over, and no table has been tried since. The shortage may then be long past.
+    pub(crate) fn is_retry_due(&self, now: Duration) -> bool {
+        let retry = std_lock(&self.shortage).as_ref().and_then(|shortage| shortage.retry);
+        retry.is_some_and(|retry| now >= retry.at)
+    }
+
     /// A writer calls this before it waits for flushes or compactions.
     ///
     /// # Errors

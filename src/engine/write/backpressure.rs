@@ -345,7 +345,11 @@ impl Backpressure {
             if !matches!(self.pace(keyspace), Pace::Stop { .. }) {
                 break;
             }
-            self.store.health.full_disk.check()?;
+            // If a flush is about to be tried, its outcome decides, and not an old error.
+            let full_disk = &self.store.health.full_disk;
+            if self.sealed_bytes() == 0 || !full_disk.is_retry_due(self.store.env.monotonic()) {
+                full_disk.check()?;
+            }
             self.for_each_written(keyspace, check_room)?;
             if !self.workers.stepped {
                 self.workers.wake();

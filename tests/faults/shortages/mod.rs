@@ -56,6 +56,20 @@ fn writes_go_on_after_neither_a_table_nor_a_segment_could_be_created() {
     }
 }
 
+#[test]
+fn a_stalled_writer_does_not_get_the_error_of_a_past_shortage() {
+    for lack in [Fault::NoDescriptors, Fault::NoInodes] {
+        let env = SimEnv::new();
+        let db = open(&env, TableIo::Mmap);
+        env.fail_from(env.calls(), lack);
+        assert_shortage(&db, &add_table(&db).unwrap_err(), lack);
+        env.clear_faults();
+        env.advance(MINUTE);
+        // Each of these stops the next one until it is flushed.
+        (0..4u8).for_each(|key| db.put([key], vec![7; 3 << 20]).unwrap());
+    }
+}
+
 /// With room for one descriptor, the inputs are opened again and again in the middle of their reading.
 #[test]
 fn a_compaction_that_cannot_read_takes_no_table_for_damaged() {
