@@ -157,7 +157,7 @@ mod tests {
     }
 
     fn filter(capacity: usize) -> Filter {
-        Filter::new(Arc::new(Arena::new(capacity, 1, words_for(capacity)).unwrap()))
+        Filter::new(Arc::new(Arena::new(capacity, 1, words_for(capacity)).expect("there is room for a map")))
     }
 
     #[test]
