@@ -11,6 +11,7 @@ use crate::keyspace::{Keyspace, Reach, is_any_write_stalled};
 use crate::reply::Reply;
 use crate::scripts::Limits;
 use std::iter::once;
+use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,8 +108,12 @@ impl<H: Host> Executor<H> {
                 (Completion::Done, true)
             }
         };
-        if let Some(command) = command.filter(|_| !writes.holds_reply(start) && output.len() > start) {
-            writes.hold_reads(&**keyspace, command.keys_read(args, session), once(start..output.len()));
+        if let Some(command) = command {
+            writes.hold_reads(
+                &**keyspace,
+                command.keys_read(args, session),
+                from_ref(&(start..output.len())),
+            );
         }
         session.end_command(host, &redis.waiters, has_failed);
         (completion, has_failed)
@@ -178,10 +183,10 @@ impl<H: Host> Executor<H> {
                     return None;
                 }
                 output.extend_from_slice(&outcome.reply);
-                if outcome.commit.is_none() && self.session.is_reading {
-                    writes.hold_reads(&*self.keyspace, once(None), once(start..output.len()));
-                }
                 writes.add_commit(outcome.commit, start..output.len());
+                if self.session.is_reading {
+                    writes.hold_reads(&*self.keyspace, once(None), from_ref(&(start..output.len())));
+                }
             }
             Ok(resume) => {
                 self.session.resume = resume;

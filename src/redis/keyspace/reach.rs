@@ -164,6 +164,11 @@ pub trait Local {
         None
     }
 
+    /// Whether its own commits are synced, and so cover all earlier writes.
+    fn syncs_writes(&self) -> bool {
+        false
+    }
+
     /// Writes pairs atomically, without a read.
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply>;
 

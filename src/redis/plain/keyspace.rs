@@ -280,6 +280,10 @@ impl Local for PlainKeyspace {
         self.data.pending_sync(key)
     }
 
+    fn syncs_writes(&self) -> bool {
+        self.options.durability == Durability::Synced
+    }
+
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
         BLIND_WRITES.with_borrow_mut(|batch| {
             batch.clear();

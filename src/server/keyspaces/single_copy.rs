@@ -2,7 +2,7 @@
 //! directly, under its locks.
 
 use crate::database::ReplicatedKeyspace;
-use esker::{Commit, Slice, WriteOptions};
+use esker::{Commit, Durability, Slice, WriteOptions};
 use esker_cluster::store::{Change, KeyspaceId, Pair, Seen, StoreFailure, Update};
 use esker_redis::keyspace::{Local, Put, Watch, Work};
 use esker_redis::value::StoredValue;
@@ -114,6 +114,10 @@ impl Local for SingleCopy {
 
     fn pending_sync(&self, key: Option<&[u8]>) -> Option<Commit> {
         self.keyspace.node.store().pending_sync(self.id, key)
+    }
+
+    fn syncs_writes(&self) -> bool {
+        self.keyspace.durability == Durability::Synced
     }
 
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {

@@ -46,6 +46,8 @@ pub struct PipelineWrites {
     failed: Vec<(Range<usize>, ErrorReply)>,
     /// The last write that became visible. When it is durable, so are all before it.
     last: Option<Commit>,
+    /// The sync of the writes of others that the replies show. They may have asked for more than `last`.
+    shown: Option<Commit>,
 }
 
 fn put_all(keyspace: &dyn Keyspace, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
@@ -109,22 +111,30 @@ impl PipelineWrites {
     }
 
     /// Holds back replies that may show a write which is not durable yet. `keys` are those that their
-    /// commands have read, and `None` among them stands for any.
+    /// commands have read, and `None` among them stands for any. Call this after adding their commit.
     pub(crate) fn hold_reads<'k>(
         &mut self,
         keyspace: &dyn Keyspace,
         mut keys: impl Iterator<Item = Option<&'k [u8]>>,
-        replies: impl Iterator<Item = Range<usize>>,
+        replies: &[Range<usize>],
     ) {
-        let Reach::Local(local) = keyspace.reach() else { return };
+        let (Reach::Local(local), Some(first)) = (keyspace.reach(), replies.first()) else { return };
+        let has_commit = self.holds_reply(first.start);
         // A command that reads has made the collected writes visible first.
-        if self.commands.is_empty() {
-            self.add_shared_commit(keys.find_map(|key| local.pending_sync(key)), replies);
+        let is_blind = !self.commands.is_empty();
+        if is_blind || first.is_empty() || has_commit && local.syncs_writes() {
+            return;
+        }
+        let Some(sync) = keys.find_map(|key| local.pending_sync(key)) else { return };
+        self.shown = Some(sync);
+        if !has_commit {
+            self.unconfirmed.extend_from_slice(replies);
+            self.visible = self.unconfirmed.len();
         }
     }
 
     /// Whether a reply at or after offset `from` waits for a write.
-    pub(crate) fn holds_reply(&self, from: usize) -> bool {
+    fn holds_reply(&self, from: usize) -> bool {
         self.unconfirmed.last().is_some_and(|reply| reply.start >= from)
     }
 
@@ -197,10 +207,10 @@ impl PipelineWrites {
     /// `output` may be sent.
     pub async fn confirm(&mut self, output: &mut Vec<u8>) {
         self.flush();
-        if let Some(commit) = self.last.take()
-            && let Err(error) = wait_durable(commit).await
-        {
-            self.fail_all(error);
+        for commit in [self.last.take(), self.shown.take()].into_iter().flatten() {
+            if let Err(error) = wait_durable(commit).await {
+                self.fail_all(error);
+            }
         }
         self.correct_replies(output);
     }

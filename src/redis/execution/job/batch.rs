@@ -73,20 +73,17 @@ impl Batch {
         let keys = commands().flat_map(|(command, args)| command.keys_of(args));
         // One by one, the commands can wait for the end of a pause, or run again.
         let Ok(_held) = storage.collections.headers.lock(keys) else { return false };
+        self.replies.clear();
         let ran = commands().try_for_each(|(command, args)| {
             let before = output.len();
             run.step(command, args, output, start).map(|()| self.replies.push(before..output.len()))
         });
-        let replies = self.replies.drain(..);
         if ran.is_ok()
             && let Ok(commit) = write(storage, &mut run.workspace, terms)
         {
-            if commit.is_some() {
-                writes.add_shared_commit(commit, replies);
-            } else {
-                let keys = commands().flat_map(|(command, args)| command.keys_read(args, run.session));
-                writes.hold_reads(&**run.keyspace, keys, replies);
-            }
+            writes.add_shared_commit(commit, self.replies.iter().cloned());
+            let keys = commands().flat_map(|(command, args)| command.keys_read(args, run.session));
+            writes.hold_reads(&**run.keyspace, keys, &self.replies);
             return true;
         }
         output.truncate(start);
