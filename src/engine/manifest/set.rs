@@ -713,8 +713,11 @@ fn is_mirror_ahead(env: &dyn Env, dir: &Path, keys: &Keys, loaded: &Loaded) -> R
     }
     // The mirror of a copied MANIFEST has its torn tail too.
     let file = env.open(&path).map_err(|error| Error::io(&path, "open", error))?;
-    let mirror = log::replay(file, &path, keys, loaded.number, Recovery::TolerateTornTail, &Arc::default())?;
-    Ok(mirror.edits > loaded.edits)
+    match log::replay(file, &path, keys, loaded.number, Recovery::TolerateTornTail, &Arc::default()) {
+        // A damaged mirror proves nothing, and must not keep an intact store from opening.
+        Err(error) if error.is_corruption() => Ok(false),
+        mirror => Ok(mirror?.edits > loaded.edits),
+    }
 }
 
 /// Gives a file its final name. The rename need not be durable: the MANIFEST names the file, so the next
