@@ -16,8 +16,7 @@ const READ_TABLE: &str = "read or write";
 const SAVE_CHANGE: &str = "save a change in";
 
 /// What the message of such an error says. Neither `Io` nor `ReadOnly` can get a field for it.
-const OUTCOME_UNKNOWN: &str =
-    "; outcome unknown: the change may or may not exist after the store is opened again";
+const OUTCOME_UNKNOWN: &str = "; outcome unknown: the change may or may not take effect";
 
 /// What an open store says first if it lacks space. `ReadOnly` cannot get a field for that, because programs
 /// match on it.

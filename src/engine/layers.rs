@@ -5,7 +5,7 @@ use crate::background;
 use crate::batch::WriteBatch;
 use crate::error::{Error, Result};
 use crate::options::{Durability, TableIo};
-use crate::read::{Bounds, Reach};
+use crate::read::{Bounds, Reach, Search};
 use crate::sync::std_lock;
 use crate::write::committer::Until;
 use crate::write::{Commit, WriteOptions};
@@ -97,8 +97,8 @@ impl Keyspace {
             return None;
         }
         let is_concerned = self.state.with_read_state(|state| match key {
-            Some(key) => state.may_have_written(Reach::Keys(&[key]), &seqnos),
-            None => state.may_have_written(Reach::Within(&Bounds::all()), &seqnos),
+            Some(key) => state.may_have_written(Reach::Keys(&[key]), &seqnos, Search::Short),
+            None => state.may_have_written(Reach::Within(&Bounds::all()), &seqnos, Search::Short),
         });
         is_concerned.then(|| Commit::barrier(committer, Durability::Synced))
     }

@@ -1,17 +1,14 @@
 //! What a read does about synced writes that are [not yet durable](crate::write::hidden).
 //!
-//! | the read | if such a write concerns its keys |
-//! |---|---|
-//! | of a transaction | sees it; the transaction waits for the sync before it ends |
-//! | of a snapshot | waits for the sync, because it must give the same answer later |
-//! | any other | sees the state before it, or waits if that lacks a later write which has returned |
+//! A read or a snapshot begins before such a write, unless a later write has overtaken it. Only then can the
+//! write concern the read, which waits for the sync if it does. A transaction sees all such writes, and waits
+//! for those that it has read when it ends.
 
 use super::Keyspace;
 use crate::error::{Error, Result};
 use crate::fs::no_wait;
-use crate::read::{Reach, ReadOptions, ReadState};
+use crate::read::{Reach, ReadOptions, ReadState, Search};
 use crate::wal::Lsn;
-use crate::write::hidden::Sight;
 use esker_table::SeqNo;
 use std::sync::atomic::Ordering;
 
@@ -58,21 +55,19 @@ impl Keyspace {
         published: SeqNo,
         options: &ReadOptions,
     ) -> (SeqNo, Lsn) {
-        let core = self.core();
-        let snapshot = options.snapshot.as_deref();
-        // Most often nothing has overtaken the hidden writes, and this passes them all by.
-        let seqno = if snapshot.is_some() { published } else { core.committer.hidden.shown(published) };
-        let is_concerned = |seqnos| state.may_have_written(reach, &seqnos);
-        match (core.committer.hidden.sight(self.state.id, seqno, is_concerned), snapshot) {
-            (Sight::Clear, _) => (seqno, 0),
-            (Sight::Behind { before, .. }, None) => (before, 0),
-            (Sight::Behind { lsn, .. } | Sight::Blocked { lsn }, Some(snapshot))
-                if snapshot.is_of_transaction() && !core.store.health.has_ended() =>
-            {
-                snapshot.read_early.fetch_max(lsn, Ordering::Relaxed);
+        let (hidden, snapshot) = (&self.core().committer.hidden, options.snapshot.as_deref());
+        let seqno = if snapshot.is_some() { published } else { hidden.shown(published) };
+        // After a failure no sync will come, so a needless wait would be a needless error.
+        let has_failed = self.core().store.health.has_ended();
+        let search = if has_failed { Search::Exact } else { Search::Short };
+        let is_concerned = |seqnos| state.may_have_written(reach, &seqnos, search);
+        let awaited = hidden.end_for_read(self.state.id, seqno, is_concerned);
+        match snapshot {
+            Some(snapshot) if snapshot.is_of_transaction() && !has_failed => {
+                snapshot.read_early.fetch_max(awaited, Ordering::Relaxed);
                 (seqno, 0)
             }
-            (Sight::Behind { lsn, .. } | Sight::Blocked { lsn }, _) => (seqno, lsn),
+            _ => (seqno, awaited),
         }
     }
 }

@@ -26,7 +26,7 @@ pub(crate) fn job_context<'a>(
     between: Option<&'a Between<'a>>,
 ) -> JobContext<'a> {
     // Read `visible` before the list of snapshots: a snapshot that is not in the list yet then sees
-    // everything up to `visible`.
+    // everything up to `visible` that the job reads. Only hidden writes are missing, and no job reads those.
     let visible = core.committer.visible();
     let snapshots = core.snapshots.all();
     let (record, options) = keyspace.record_and_options();

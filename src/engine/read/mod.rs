@@ -45,7 +45,7 @@ pub(crate) use bounds::Bounds;
 pub(crate) use get::Value;
 #[cfg(test)]
 pub(crate) use merge_cursor::MergeCursor;
-pub(crate) use newer_writes::Reach;
+pub(crate) use newer_writes::{Reach, Search};
 pub(crate) use operand_chain::apply;
 pub(crate) use point::ReadPoint;
 pub(crate) use read_state::{ReadContext, ReadState, Views};

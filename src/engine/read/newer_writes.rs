@@ -16,8 +16,16 @@ use esker_table::{LookupKey, ReadOptions, SeqNo, Trailer};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// A search of the memtables gives up after this many entries and range deletes.
+/// A short search of a memtable gives up after this many entries and range deletes.
 const MAX_STEPS: usize = 256;
+
+/// How long a search of a range may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Search {
+    /// It takes a long range for written.
+    Short,
+    Exact,
+}
 
 /// The keys that a read can meet.
 #[derive(Clone, Copy, Debug)]
@@ -27,16 +35,22 @@ pub(crate) enum Reach<'a> {
 }
 
 impl ReadState {
-    /// Whether the memtables may have a write with one of these sequence numbers in reach. The search of a
-    /// range is short, so for a long one the answer is yes.
-    pub(crate) fn may_have_written(&self, reach: Reach<'_>, seqnos: &RangeInclusive<SeqNo>) -> bool {
+    /// Whether the memtables may have a write with one of these sequence numbers in reach.
+    pub(crate) fn may_have_written(
+        &self,
+        reach: Reach<'_>,
+        seqnos: &RangeInclusive<SeqNo>,
+        search: Search,
+    ) -> bool {
         let (first, last) = (*seqnos.start(), *seqnos.end());
         self.memtables().filter(|memtable| memtable.max_seqno() >= first).any(|memtable| match reach {
             Reach::Keys(keys) => keys.iter().any(|key| {
                 let newest = memtable.get(&LookupKey::new(key, last)).map(|found| found.trailer.seqno());
                 newest.max(memtable.covering_tombstone(key, last)) >= Some(first)
             }),
-            Reach::Within(bounds) => may_have_written_within(memtable, bounds, seqnos).unwrap_or(true),
+            Reach::Within(bounds) => {
+                may_have_written_within(memtable, bounds, seqnos, search).unwrap_or(true)
+            }
         })
     }
 
@@ -145,16 +159,18 @@ fn may_have_written_within(
     memtable: &Arc<Memtable>,
     bounds: &Bounds,
     seqnos: &RangeInclusive<SeqNo>,
+    search: Search,
 ) -> Result<bool> {
+    let max_steps = if search == Search::Short { MAX_STEPS } else { usize::MAX };
     for (steps, (start, end, seqno)) in memtable.range_deletes().enumerate() {
         let meets = !bounds.is_above(start) && bounds.lower().is_none_or(|lower| lower < end);
-        if steps == MAX_STEPS || meets && seqnos.contains(&seqno) {
+        if steps == max_steps || meets && seqnos.contains(&seqno) {
             return Ok(true);
         }
     }
     let mut source = Source::memtable(memtable, None);
     source.seek(bounds.lower().unwrap_or_default(), Trailer::FIRST)?;
-    for _ in 0..MAX_STEPS {
+    for _ in 0..max_steps {
         if !source.valid() || bounds.is_above(source.key()) {
             return Ok(false);
         }

@@ -143,7 +143,7 @@ impl Committer {
     }
 
     /// Makes the store read-only after a failed write to the log. The store can resume later if the cause was
-    /// a full disk and the segment allows another append. The writer keeps the unwritten records for that
+    /// a shortage and the segment allows another append. The writer keeps the unwritten records for that
     /// case. None of them was acknowledged as written.
     #[cold]
     pub(super) fn fail_to_write(&self, writer: &LogWriter, error: &Error) {

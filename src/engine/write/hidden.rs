@@ -11,7 +11,8 @@
 //!                  first                         shown      published
 //! ```
 //!
-//! A read at or beyond `first` asks which of these writes concern its keys: see [`HiddenWrites::sight`].
+//! A read sees all writes up to `shown`. If a hidden one among them concerns its keys, it waits for the sync.
+//! It must not go back before that write: its caller may rely on seeing all up to the store's last number.
 //!
 //! No table has a hidden write, or a later one of its keyspace: flushes and ingests sync the log first. So
 //! the state before a hidden write can always be read, and only memtables need to be asked.
@@ -50,18 +51,6 @@ struct Stretch {
     /// The log position after its last record.
     lsn: Lsn,
     keyspaces: KeyspaceBits,
-}
-
-/// What a read may see.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sight {
-    /// No hidden write concerns the read.
-    Clear,
-    /// Hidden writes concern it, and no write that has overtaken them does. It may read at `before`, or wait
-    /// for the sync up to `lsn`.
-    Behind { before: SeqNo, lsn: Lsn },
-    /// Writes of both kinds concern it. It must wait for the sync up to `lsn`.
-    Blocked { lsn: Lsn },
 }
 
 /// See the head of this file. It is changed only under the commit lock, and before the write is published.
@@ -155,29 +144,21 @@ impl HiddenWrites {
         writes.iter().rfind(|write| write.first <= seqno).map_or(0, |write| write.lsn)
     }
 
-    /// What a read of `keyspace` at `seqno` may see. `is_concerned` tells whether a write with one of the
-    /// given numbers may concern the read's keys.
-    pub(crate) fn sight(
+    /// How far the log must be synced to show the writes that concern a read of `keyspace` at `seqno`. 0 if
+    /// none of them is hidden. `is_concerned` tells whether a write with one of the given numbers may concern
+    /// the read's keys.
+    pub(crate) fn end_for_read(
         &self,
         keyspace: KeyspaceId,
         seqno: SeqNo,
         is_concerned: impl Fn(RangeInclusive<SeqNo>) -> bool,
-    ) -> Sight {
+    ) -> Lsn {
         let first = self.first.load(Ordering::Acquire);
         if seqno < first || !is_concerned(first..=seqno) {
-            return Sight::Clear;
+            return 0;
         }
-        let all = self.stretches_up_to(seqno);
         let concerns = |one: &Stretch| one.keyspaces.may_have(keyspace) && is_concerned(one.first..=one.last);
-        let Some(start) = all.iter().position(concerns) else { return Sight::Clear };
-        let (stretches, lsn) = (&all[start..], all[all.len() - 1].lsn);
-        let gap_ends = stretches[1..].iter().map(|next| next.first - 1).chain([seqno]);
-        let mut gaps = stretches.iter().zip(gap_ends).map(|(stretch, end)| stretch.last + 1..=end);
-        if gaps.any(|gap| !gap.is_empty() && is_concerned(gap)) {
-            Sight::Blocked { lsn }
-        } else {
-            Sight::Behind { before: stretches[0].first - 1, lsn }
-        }
+        self.stretches_up_to(seqno).into_iter().rfind(concerns).map_or(0, |stretch| stretch.lsn)
     }
 
     /// The hidden writes up to `seqno`. Those that follow each other are joined.
@@ -211,16 +192,13 @@ mod tests {
     }
 
     #[test]
-    fn a_read_waits_only_if_writes_of_both_kinds_concern_it() {
+    fn a_read_waits_only_for_the_hidden_writes_that_concern_it() {
         let hidden = overtaken();
-        let sight = |keyspace, written: &[SeqNo]| {
-            hidden.sight(keyspace, 8, |seqnos| written.iter().any(|seqno| seqnos.contains(seqno)))
+        let end = |keyspace, written: &[SeqNo]| {
+            hidden.end_for_read(keyspace, 8, |seqnos| written.iter().any(|seqno| seqnos.contains(seqno)))
         };
-        assert_eq!(sight(1, &[2, 6]), Sight::Clear);
-        assert_eq!(sight(2, &[4, 6]), Sight::Clear);
-        assert_eq!(sight(1, &[5, 8]), Sight::Behind { before: 2, lsn: 80 });
-        assert_eq!(sight(1, &[7, 8]), Sight::Behind { before: 7, lsn: 80 });
-        assert_eq!(sight(1, &[5, 6]), Sight::Blocked { lsn: 80 });
+        assert_eq!([end(1, &[2, 6]), end(2, &[4, 6])], [0, 0]);
+        assert_eq!([end(1, &[3, 6]), end(1, &[5, 8])], [50, 80]);
     }
 
     #[test]

@@ -13,15 +13,17 @@ use super::in_place::must_prepare;
 use super::log::{LogBuffer, LogWriter, clear_for_reuse};
 use crate::batch::{MAX_TIME_HEADER_LEN, Ops};
 use crate::error::{Error, Result};
-use crate::sync::{MutexGuard, Ordering, try_lock};
+use crate::sync::{MutexGuard, Ordering, lock, try_lock};
 use crate::wal::Segment;
 use esker_table::SeqNo;
 use std::sync::Arc;
 
 /// Why a commit is not in the log.
 pub(super) enum NotLogged<'a> {
-    /// The log's writer is busy, or must first create a file.
-    Behind,
+    /// Another thread has the writer's lock.
+    WriterBusy,
+    /// The record's segment has no file yet.
+    NoFile,
     Refused(Error),
     /// The file may end with a part of the record, so the writer stays locked.
     Failed(MutexGuard<'a, LogWriter>, Error),
@@ -73,7 +75,7 @@ impl Committer {
         append: impl FnOnce(&mut LogBuffer),
     ) -> Result<Option<Arc<Segment>>, NotLogged<'_>> {
         let writer = self.log.writer.as_ref().filter(|_| buffer.closed.is_empty());
-        let mut writer = writer.and_then(try_lock).ok_or(NotLogged::Behind)?;
+        let mut writer = try_lock(writer.ok_or(NotLogged::NoFile)?).ok_or(NotLogged::WriterBusy)?;
         // The last holder of the writer's lock may have failed.
         self.store.health.check_writable().map_err(NotLogged::Refused)?;
         if writer.is_leased {
@@ -98,7 +100,12 @@ impl Committer {
     #[cold]
     pub(super) fn handle_not_logged(&self, why: NotLogged<'_>) -> Result<()> {
         match why {
-            NotLogged::Behind => {
+            NotLogged::WriterBusy => {
+                // If this thread kept the lock, the next commit would find it taken too.
+                self.log.writer.iter().for_each(|writer| drop(lock(writer)));
+                Ok(())
+            }
+            NotLogged::NoFile => {
                 let Some(writer) = &self.log.writer else { return self.store.health.check_writable() };
                 let mut writer = self.lock_writer(writer);
                 self.store.health.check_writable()?;

@@ -1,6 +1,6 @@
 //! Nobody acts on a synced write while its sync is under way.
 
-use esker::testing::{CrashMode, HeldSyncs, SimEnv};
+use esker::testing::{CrashMode, Fault, HeldSyncs, SimEnv};
 use esker::{Atomic, Db, Durability, Error, WriteBatch, WriteOptions};
 use std::sync::Arc;
 use std::thread::{JoinHandle, sleep, spawn};
@@ -47,12 +47,12 @@ fn reads_give_the_state_before_the_write_without_waiting() {
     let (db, held, paying) = paying();
     assert_eq!(values(db.iter()), ["old"; 3]);
     assert!(!is_paid(db.get("order").unwrap()) && !is_paid(db.snapshot().get("order").unwrap()));
+    assert!(!is_paid(db.fetch("order").if_ready().unwrap().unwrap()));
     assert_eq!(db.seqno(), 3);
     // Later writes return, and are seen.
     db.put("z", "new").unwrap();
     assert_eq!(values(db.range("p"..)), ["new"]);
-    assert_eq!(values(db.range(.."p")), ["old"; 2]);
-    assert!(!is_paid(db.fetch("order").if_ready().unwrap().unwrap()));
+    assert_eq!(values(db.range(.."order")), ["old"]);
     assert_eq!(db.snapshot().get("z").unwrap().unwrap(), "new");
     assert_eq!(db.increment("counter", 1, None).unwrap(), 1);
     drop(held);
@@ -66,6 +66,9 @@ fn a_read_waits_if_it_would_otherwise_miss_a_later_write() {
     db.put("z", "new").unwrap();
     let reads: &[fn(&Db) -> bool] = &[
         |db| values(db.iter()) == ["old", "paid", "new"],
+        // The store's number has passed the write. A conditional write from there on would overwrite it.
+        |db| db.seqno() == 5 && is_paid(db.get("order").unwrap()),
+        |db| is_paid(esker_tests::block_on(db.fetch("order")).unwrap()),
         |db| is_paid(db.multi_get(["order", "z"]).remove(0).unwrap()),
         |db| is_paid(db.snapshot().get("order").unwrap()),
     ];
@@ -117,6 +120,23 @@ fn a_reader_in_another_process_shows_only_what_survives_a_power_loss() {
     assert!(reader.catch_up().unwrap() && is_paid(reader.get("order").unwrap()));
     let after = builder(&env.power_loss(CrashMode::LoseAll)).open("store").unwrap();
     assert!(is_paid(after.get("order").unwrap()));
+}
+
+#[test]
+fn after_a_failed_sync_only_reads_of_its_keys_fail() {
+    let env = SimEnv::new();
+    let db = Db::builder().env(Arc::new(env.clone())).open("store").unwrap();
+    (0..1000).for_each(|number| db.put(format!("m{number}"), "").unwrap());
+    let (held, writer) = (env.hold_syncs(), db.clone());
+    env.fail_from(env.calls(), Fault::FailedSync);
+    let failing = spawn(move || writer.transaction(|tx| tx.put("a", "")));
+    held.wait_for(1);
+    db.put("z", "").unwrap();
+    drop(held);
+    assert!(failing.join().unwrap().unwrap_err().is_outcome_unknown());
+    assert_eq!(values(db.range("b"..)).len(), 1001);
+    assert_eq!(db.transaction(|tx| tx.range("b"..).collect::<Result<Vec<_>, _>>()).unwrap().len(), 1001);
+    assert!(matches!(db.get("a"), Err(Error::ReadOnly { .. })));
 }
 
 #[test]
