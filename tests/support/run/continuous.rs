@@ -10,7 +10,7 @@ use crate::settings::Workers;
 use crate::tally::{call, count, set};
 use esker::Db;
 use esker::tools::{BackupPlace, Backups, ContinuousBackup, ContinuousOptions, Until};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,9 @@ pub(super) struct Continuous {
     place: BackupPlace,
     /// By their last writes.
     moments: BTreeMap<u64, Original>,
+    /// The writes after which options may have changed before anybody waited for the backup. It may then
+    /// lack the state with the limits of that write, and must refuse to restore it with narrower ones.
+    tuned_at_once: BTreeSet<u64>,
 }
 
 impl World {
@@ -35,7 +38,7 @@ impl World {
             max_kept_bytes(if variant & 48 == 0 { 0 } else { u64::MAX })
         );
         let backup = call!(Db::back_up_continuously(self.db()?, place.clone(), options))?;
-        Ok(Continuous { backup, place, moments: BTreeMap::new() })
+        Ok(Continuous { backup, place, moments: BTreeMap::new(), tuned_at_once: BTreeSet::new() })
     }
 
     /// Waits for the backup, which begins now unless it runs. Restores this moment or an earlier one.
@@ -52,7 +55,10 @@ impl World {
             stats.seqno >= Some(now) && stats.lag.is_zero(),
             "after a wait for the write {now}: {stats:?}"
         );
-        continuous.moments.insert(now, self.original(self.state.clone()));
+        let is_new = continuous.moments.insert(now, self.original(self.state.clone())).is_none();
+        if is_new && self.tuned_after == now {
+            continuous.tuned_at_once.insert(now);
+        }
         let chosen = continuous
             .moments
             .iter()
@@ -61,7 +67,14 @@ impl World {
         if let Some((&seqno, original)) = chosen {
             let until = if seqno == now { Until::End } else { Until::Seqno(seqno) };
             // No failure of the store's disk excuses an error on the spare one.
-            self.restore_moment(&continuous.place, until, original).map_err(|halt| halt.what)?;
+            match self.restore_moment(&continuous.place, until, original) {
+                Err(halt)
+                    if halt.what.contains("was narrowed") && continuous.tuned_at_once.contains(&seqno) =>
+                {
+                    count("restores that a later limit has stopped", 1);
+                }
+                restored => restored.map_err(|halt| halt.what)?,
+            }
         }
         if variant % 16 == 7 {
             return ok("finish the backup", call!(ContinuousBackup::finish(continuous.backup, FOR_EVER)));

@@ -139,6 +139,7 @@ impl World {
 
     /// Opens the keyspaces of a store that was just opened, and checks their options.
     pub(super) fn take_handles(&mut self, db: &Db, are_recorded: bool) -> Check {
+        self.tuned_after = db.seqno();
         for (open, tree) in self.open.iter_mut().flatten().zip(self.state.trees.iter().flatten()) {
             let (handle, wanted) = (db.keyspace(&tree.name)?, open.choice.options());
             if open.is_tuned && !open.is_recorded {
@@ -233,6 +234,7 @@ impl World {
     }
 
     pub(super) fn set_options(&mut self, keyspace: usize, choice: KeyspaceChoice) -> Check {
+        self.tuned_after = self.db()?.seqno();
         let (Some(handle), Some(open)) = (self.handle(keyspace).cloned(), &mut self.open[keyspace]) else {
             return Ok(());
         };

@@ -114,6 +114,8 @@ struct World {
     watch: Arc<liberties::Watch>,
     /// How many flushes and compactions the model has taken into account. `None` if it must look in any case.
     seen: Option<u64>,
+    /// The last write before options may have changed: by a call, or by an opening.
+    tuned_after: u64,
     gone: Gone,
     /// The bytes of all writes.
     user_bytes: u64,
@@ -163,6 +165,7 @@ impl World {
             number: FIRST_FRESH,
             watch: Arc::default(),
             seen: None,
+            tuned_after: 0,
             gone: Gone::new(),
             user_bytes: 0,
         };
