@@ -56,7 +56,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/background",
         "giving_way interrupts keepers prefix_filters simulation told_job < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
-         replace_damaged rescue slices < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
+         removed_log replace_damaged rescue slices < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     (

@@ -184,7 +184,7 @@ impl Handle {
         }
         let mut result = match committer.resume() {
             // Most unlogged entries are flushed now, before writers have to wait.
-            Ok(()) => background::flush_unlogged(core),
+            Ok(()) => background::save_removed_log(core).and_then(|()| background::flush_unlogged(core)),
             // Nothing was written, or the store is closed already.
             Err(_) if core.read_only || health.check_open().is_err() => Ok(()),
             // The disk is still full, or an earlier write or sync failed. Data that is only in memory is

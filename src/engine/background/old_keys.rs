@@ -5,8 +5,8 @@
 //! a [use](crate::encryption::KeyUse) of it instead.
 
 use super::estimates::expects_runs;
-use super::flush::flush_keyspaces;
 use super::interrupts;
+use super::removed_log::leave_old_log;
 use super::slices::run_within_space;
 use crate::compaction::{Choice, Pick, Reason, Region};
 use crate::encryption::{KeyId, Keyring, Keys, MasterKey, PLAIN};
@@ -14,13 +14,13 @@ use crate::error::{Error, Result};
 use crate::fs::filename::{FileName, KEPT_LOG, LOST, UNSENT};
 use crate::key_file;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::{DataFile, FileMeta, VersionEdit};
+use crate::manifest::{DataFile, FileMeta};
 use crate::record::{HEADER_LEN, peek_key};
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::value_tables::Moves;
 use crate::workers::{Duty, Lane};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -61,17 +61,6 @@ pub(crate) fn retire_keys(core: &Core) -> Result<()> {
     std_lock(&core.retention).rewrite(&core.store)?;
     let needed = needed_keys(core)?;
     replace_keyring(core, |keyring| keyring.with_only(|id| id >= current || needed.contains(&id)))
-}
-
-/// Flushes everything, so that recovery needs none of the present segments.
-fn leave_old_log(core: &Core) -> Result<()> {
-    core.note_failure(core.committer.begin_new_segment())?;
-    flush_keyspaces(core, &core.all_keyspaces())?;
-    // A flush of nothing makes no edit.
-    let oldest = core.committer.oldest_needed_segment(&BTreeMap::new()).min(core.store.versions.newest_wal());
-    core.log_and_apply(VersionEdit { oldest_wal: Some(oldest), ..VersionEdit::default() }, |_| ())?;
-    core.remove_old_segments();
-    Ok(())
 }
 
 /// Rewrites a table, or waits for the compactions in its way. Returns `false` if none is left.

@@ -5,6 +5,7 @@ use super::flush::flush_pending;
 use super::prefix_filters::build_prefix_filters;
 use super::purge::purge_due;
 use super::reclaim::{drop_dead_tables, reclaim_wanted};
+use super::removed_log::save_removed_log;
 use super::run::serve_log;
 use super::scheduler::compact_once;
 use super::space::{seal_expired, seal_for_space};
@@ -27,7 +28,9 @@ pub(crate) fn step(core: &Core) -> Result<bool> {
 /// flushes memtables. Returns whether there was a flush.
 pub(super) fn flush_step(core: &Core) -> Result<bool> {
     free_for_log(core);
-    core.directory.watch(&core.committer, core.settings.stop_if_removed);
+    if core.directory.watch(&core.committer, core.settings.stop_if_removed) {
+        save_removed_log(core)?;
+    }
     core.store.health.check_writable()?;
     core.share_memory(false);
     core.committer.rotate_early()?;

@@ -201,40 +201,23 @@ impl Directory {
     }
 
     /// Checks the free disk space, the current log file and the directory lock, at most once per
-    /// `LOOK_EVERY`. Called by background work.
-    pub(crate) fn watch(&self, committer: &Committer, stop_if_removed: bool) {
+    /// `LOOK_EVERY`. Called by background work. Returns whether somebody has removed that file.
+    pub(crate) fn watch(&self, committer: &Committer, stop_if_removed: bool) -> bool {
         let before = {
             let watch = &mut *std_lock(&self.last);
             let now = committer.store.env.monotonic();
             if now.saturating_sub(watch.0) < LOOK_EVERY {
-                return;
+                return false;
             }
             watch.0 = now;
             watch.1
         };
         committer.look_for_space();
-        if stop_if_removed {
-            Directory::watch_log(committer);
-        }
         self.watch_lock(committer, before, stop_if_removed);
-    }
-
-    /// Makes the store read-only if the current log file was removed, because its records are lost when the
-    /// process ends.
-    fn watch_log(committer: &Committer) {
-        let StoreContext { env, dir, health, .. } = &*committer.store;
-        let written = || committer.log.written_segment();
-        let Some(number) = written().filter(|_| health.check_writable().is_ok()) else {
-            return;
-        };
-        let path = FileName::Wal(number).path(dir);
-        let is_gone = matches!(env.file_len(&path), Err(error) if error.kind() == io::ErrorKind::NotFound);
-        // The file may also be gone because the log has moved to the next segment and this one was not
-        // needed.
-        if is_gone && written() == Some(number) {
-            let what = "it was removed while the store is open; entries that are in no table yet are lost when this process ends: copy them elsewhere before that";
-            committer.fail(&Error::MissingFile { path, what: what.to_owned() });
-        }
+        let StoreContext { env, dir, .. } = &*committer.store;
+        let path = FileName::Wal(committer.current_segment()).path(dir);
+        stop_if_removed
+            && matches!(env.file_len(&path), Err(error) if error.kind() == io::ErrorKind::NotFound)
     }
 
     fn watch_lock(&self, committer: &Committer, before: LockState, stop_if_removed: bool) {

@@ -97,6 +97,7 @@ impl Db {
     pub fn verify(&self) -> Result<VerifyReport> {
         if self.core().store.health.check_writable().is_ok() {
             background::save_removed_files(self.core())?;
+            background::save_removed_log(self.core())?;
         }
         verify(self.core(), |_| true)
     }
@@ -122,6 +123,7 @@ pub(super) fn verify(core: &Core, wanted: impl Fn(u64) -> bool) -> Result<Verify
     report.note(core.store.versions.verify())?;
     report.note(core.store.versions.verify_mirror())?;
     report.note(key_file::verify(&*core.store.env, &core.store.dir, core.store.keys()))?;
+    report.note(background::check_segments(core))?;
     let log = verify_log(core);
     report.log_records = report.note(log)?.map_or(0, |replay| replay.records);
     Ok(report)

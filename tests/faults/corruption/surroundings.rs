@@ -110,17 +110,25 @@ fn a_removed_lock_lets_nobody_in() {
 }
 
 #[test]
-fn a_removed_log_is_noticed() {
-    let dir = tempfile::tempdir().unwrap();
-    let (db, events) = open(dir.path());
-    fill(&db, 0);
-    assert!(db.stats().read_only.is_none());
-    for path in names(dir.path()).into_iter().filter(|path| path.extension().is_some_and(|x| x == "wal")) {
-        fs::remove_file(path).unwrap();
+fn the_writes_of_a_removed_log_are_saved() {
+    for noticed_by in ["background work", "verify", "close"] {
+        let dir = tempfile::tempdir().unwrap();
+        let (db, events) = open(dir.path());
+        fill(&db, 0);
+        db.put("before", "").unwrap();
+        for path in names(dir.path()).into_iter().filter(|path| path.extension().is_some_and(|x| x == "wal"))
+        {
+            fs::remove_file(path).unwrap();
+        }
+        match noticed_by {
+            "background work" => hear(&events, |event| format!("{event:?}").contains("saves its writes")),
+            "verify" => assert!(db.verify().unwrap().is_intact()),
+            _ => {}
+        }
+        db.put("after", "").unwrap();
+        db.close().unwrap();
+        assert_eq!(Db::open(dir.path()).unwrap().range(..).count(), 5002, "{noticed_by}");
     }
-    hear(&events, |event| matches!(event, Event::ReadOnly { reason } if reason.contains("removed")));
-    assert!(matches!(db.put("k", "v"), Err(Error::ReadOnly { .. })));
-    assert_eq!(db.range(..).count(), 5000);
 }
 
 #[test]
