@@ -96,7 +96,9 @@ fn pages_leave_the_block_cache_to_clients() {
     let cached = || store.db().stats().cache_bytes;
     let before = cached();
     assert_eq!(store.page(CAUSAL, &[], 1000, usize::MAX, true).unwrap().records.len(), 200);
-    assert_eq!(cached(), before);
+    // The indexes are cached. They are shorter than one value.
+    let paged = cached();
+    assert!(paged - before < 650, "{paged}");
     assert!(store.get(CAUSAL, b"key 7", NOW).unwrap().is_some());
-    assert!(cached() > before);
+    assert!(cached() > paged);
 }

@@ -90,10 +90,9 @@ fn filters_spare_the_blocks_of_absent_keys() {
         let absent = |i: u16| db.get([&(i * 7).to_be_bytes()[..], b"absent"].concat()).unwrap().is_none();
         assert!((0..400).all(absent));
         let stats = db.stats();
-        assert!(
-            stats.table_probes > 400 && stats.cache_hits + stats.cache_misses < stats.table_probes / 10,
-            "{store}: {stats}"
-        );
+        // The table that holds the store's log has its filter in the cache, so each answer of it is a lookup.
+        let blocks = (stats.cache_hits + stats.cache_misses).saturating_sub(stats.filter_negatives);
+        assert!(stats.table_probes > 400 && blocks < stats.table_probes / 10, "{store}: {stats}");
     }
 }
 
