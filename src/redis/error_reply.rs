@@ -91,6 +91,7 @@ impl From<esker::Error> for ErrorReply {
     fn from(error: esker::Error) -> ErrorReply {
         let code = match &error {
             esker::Error::Full { .. } => return OUT_OF_MEMORY,
+            _ if error.is_outcome_unknown() => "UNKNOWN",
             esker::Error::ReadOnly { .. } => "READONLY",
             _ if error.is_out_of_space() => "READONLY",
             esker::Error::Busy { .. } => "BUSY",

@@ -12,7 +12,7 @@ use super::layout;
 use super::operation::Change;
 use super::record::each_intact;
 use super::replicated::pages::{self, Keys};
-use super::replicated::{ReplicatedKeyspace, Value};
+use super::replicated::{CLEARED, ReplicatedKeyspace, Value};
 use super::store::Store;
 use crate::causality::{SiblingSet, VectorClock};
 use crate::ring::Token;
@@ -146,7 +146,8 @@ impl Store {
     pub fn pending_sync(&self, keyspace: KeyspaceId, key: Option<&[u8]>) -> Option<Commit> {
         let replicated = self.records.keyspaces.get(keyspace).ok()?;
         let storage_key = key.map(|key| layout::storage_key_of(Token::of_key(key), key));
-        replicated.heads.pending_sync(storage_key.as_deref())
+        let of_clear = || replicated.bodies.pending_sync(Some(CLEARED));
+        replicated.heads.pending_sync(storage_key.as_deref()).or_else(of_clear)
     }
 
     /// Reads several keys from one snapshot. Returns the newest visible value of each.

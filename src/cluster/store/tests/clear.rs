@@ -40,6 +40,17 @@ fn tidied(store: &Store) -> usize {
 }
 
 #[test]
+fn a_read_of_any_key_waits_for_the_sync_of_a_clear() {
+    let store = open(&SimEnv::new(), 1);
+    create_version(&store, "key", put("old"), None);
+    store.db().sync().unwrap();
+    assert!(store.pending_sync(CAUSAL, Some(b"key")).is_none());
+    assert!(clear(&store, &look(&store)));
+    store.pending_sync(CAUSAL, Some(b"key")).expect("the clear is not durable").wait().unwrap();
+    assert!(store.pending_sync(CAUSAL, None).is_none());
+}
+
+#[test]
 fn concurrent_writes_stay_and_cleared_ones_do_not_return() {
     let env = SimEnv::new();
     let (store, other) = (open(&env, 1), open(&SimEnv::new(), 2));
