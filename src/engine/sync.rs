@@ -42,7 +42,13 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Locks a mutex if it is free. See [`lock`] about poisoning.
 pub(crate) fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
-    match mutex.try_lock() {
+    // If `loom` lets another thread take the mutex at this very point, it blocks this one as if it waited.
+    #[cfg(loom)]
+    loom::stop_exploring();
+    let attempt = mutex.try_lock();
+    #[cfg(loom)]
+    loom::explore();
+    match attempt {
         Ok(guard) => Some(guard),
         Err(std::sync::TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
         Err(std::sync::TryLockError::WouldBlock) => None,

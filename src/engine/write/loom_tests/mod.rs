@@ -52,11 +52,14 @@ fn synced(store: &Store) {
     store.write(Synced);
 }
 
-/// Checks that every write was acknowledged and is in the log, and that no write or sync was unnecessary.
+/// Checks that every write was acknowledged and is in the log, at the cost of at most one write and one sync
+/// each.
 fn all_went_well(store: &Store) {
     let (acknowledged, refused) = *std_lock(&store.outcome);
     let (writes, syncs, idle) = store.log.calls();
-    assert_eq!((store.log.records(), refused, idle), (acknowledged, 0, 0));
+    assert_eq!((store.log.records(), refused), (acknowledged, 0));
+    // A record that is written while a sync begins cannot count on that one, although it may be covered.
+    assert!(idle <= syncs.saturating_sub(1));
     assert!(writes <= acknowledged as u64 && syncs <= acknowledged as u64);
 }
 
@@ -109,7 +112,9 @@ fn loom_a_sync_is_of_all_segments_that_were_left() {
     let setup = Setup { segment_bytes: 1, ..Setup::default() };
     let after: fn(&Store) = |store| {
         let (acknowledged, refused) = *std_lock(&store.outcome);
-        assert_eq!((store.log.records(), store.log.segments(), refused), (acknowledged, acknowledged, 0));
+        assert_eq!((store.log.records(), refused), (acknowledged, 0));
+        // The empty record after a sync of several segments may fill one too.
+        assert!((acknowledged..=acknowledged + 1).contains(&store.log.segments()));
     };
     check(3, setup, [buffered, synced], after);
     check(2, setup, [synced, synced], after);
