@@ -76,8 +76,11 @@ fn a_store_outlasts_a_process_without_room_for_a_memtable() {
 fn a_lack_of_room_for_a_long_value_is_an_error() {
     const LEN: usize = 8 << 20;
     const MANY_HALVES: u64 = 200;
+    /// Copies and stacks must not fill the room exactly. Rust aborts if a new thread gets no signal stack.
+    const SPARE: u64 = 1 << 20;
     let with_growing_room = |step: &dyn Fn() -> esker::Result<()>| {
-        let attempt = |halves: u64| with_limit(Resource::As, addresses_and(halves * LEN as u64 / 2), step);
+        let room = |halves: u64| addresses_and(halves * LEN as u64 / 2 + SPARE);
+        let attempt = |halves: u64| with_limit(Resource::As, room(halves), step);
         let failures = (1..MANY_HALVES).map_while(|halves| attempt(halves).err());
         let count = failures.inspect(|error| assert!(error.is_shortage(), "{error}")).count();
         assert!(count + 1 < MANY_HALVES as usize, "no room is enough");

@@ -89,6 +89,12 @@ impl World {
         Ok(())
     }
 
+    /// Forgets the writes whose callbacks were told of a shortage that is over now. They promise nothing.
+    pub(super) fn forget_commits_in_doubt(&mut self) {
+        let is_in_doubt = |error: Error| error.is_shortage() && error.is_outcome_unknown();
+        self.held.commits.retain(|commit| !commit.poll().is_some_and(|told| told.is_err_and(is_in_doubt)));
+    }
+
     /// Checks that no submitted write is pending.
     pub(super) fn all_done(&mut self, what: &str) -> Check {
         self.poll_commits()?;

@@ -43,6 +43,7 @@ impl World {
         }
         self.env.clear_faults();
         ok(format_args!("after {lack:?}"), self.resume().map_err(|halt| halt.what))?;
+        self.forget_commits_in_doubt();
         let name = match lack {
             Fault::NoDescriptors => "shortages of descriptors",
             Fault::NoInodes => "shortages of inodes",
