@@ -55,7 +55,9 @@ const OPERATIONS: [(&str, Operation); 8] = [
 ];
 
 fn open(dir: &Path) -> Result<Db> {
-    Ok(Db::builder().durability(esker::Durability::Buffered).pause_compaction("default").open(dir)?)
+    // A timed sync would come at another turn in each run.
+    let builder = Db::builder().durability(esker::Durability::Buffered).without_timed_syncs();
+    Ok(builder.pause_compaction("default").open(dir)?)
 }
 
 /// Prints the name and the count of each operation.

@@ -82,6 +82,7 @@ pub(crate) fn open(dir: &Path, layout: Layout) -> Result<Keyspace> {
 /// An empty store in a temporary directory.
 pub(crate) fn empty() -> Result<(TempDir, Keyspace)> {
     let dir = tempfile::tempdir()?;
-    let db = Db::open(dir.path())?;
+    // A timed sync would come at another count in each run.
+    let db = Db::builder().without_timed_syncs().open(dir.path())?;
     Ok((dir, db.keyspace(Layout::Default.name())?))
 }
