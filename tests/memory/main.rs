@@ -178,6 +178,50 @@ fn scrubbing_and_verifying_stay_within_the_budget_whatever_they_find() {
     }
 }
 
+/// With values of 10 KB, the damaged table is a value table.
+#[test]
+#[cfg(unix)]
+fn giving_up_a_damaged_table_stays_within_the_budget() {
+    use std::os::unix::fs::FileExt;
+    const BUDGET: usize = 8 << 20;
+    const BYTES: usize = 3 * BUDGET;
+    let _alone = COUNTING.lock().unwrap();
+    for value_len in [1000, 10_000] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = KeyspaceOptions::new().keep_unreadable(true);
+        let builder = Db::builder().keyspace_defaults(options).background_threads(1);
+        let db = builder.clone().memory_budget(512 << 20).open(dir.path()).unwrap();
+        let (mut random, pairs) = (esker::random::Random::new(1), BYTES / value_len);
+        db.ingest(|to| (0..pairs).try_for_each(|i| to.put(i.to_be_bytes(), random.bytes(value_len))))
+            .unwrap();
+        db.close().unwrap();
+        let files = || std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
+        let tables = files().filter(|path| path.extension().is_some_and(|kind| kind == "sst"));
+        let table = tables.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+        assert!(table.metadata().unwrap().len() > 2 * BUDGET as u64);
+        let file = std::fs::File::options().write(true).open(&table).unwrap();
+        file.write_all_at(b"damage", BUDGET as u64).and_then(|()| file.sync_all()).unwrap();
+
+        let db = builder.memory_budget(BUDGET).open(dir.path()).unwrap();
+        db.scrub_now().unwrap();
+        while db.unreadable_tables().is_empty() {
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+        let peak = held(|| {
+            db.give_up_unreadable(db.unreadable_tables()[0].number);
+            while !db.unreadable_tables().is_empty() {
+                std::thread::sleep(std::time::Duration::from_millis(5));
+            }
+        });
+        println!("values of {value_len} bytes: {peak} bytes");
+        assert!(peak < BUDGET, "values of {value_len} bytes: {peak} bytes");
+        let kept = db.range(..).map(Result::unwrap).count();
+        assert!((pairs - 50..pairs).contains(&kept), "{kept} of {pairs}");
+        db.close().unwrap();
+        assert!(files().all(|path| path.extension().is_none_or(|kind| kind != "spill")));
+    }
+}
+
 #[test]
 fn a_repair_of_a_damaged_table_stays_within_a_budget_that_is_smaller_than_the_table() {
     const BUDGET: usize = 8 << 20;

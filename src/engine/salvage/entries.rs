@@ -38,7 +38,7 @@ impl Entry {
 
 /// Searches the ascending `entries` of a value table for the value that the entry of `key` with the sequence
 /// number `seqno` points to.
-pub(crate) fn value_among<'e>(entries: &'e [Entry], key: &[u8], seqno: SeqNo) -> Option<&'e Slice> {
+pub(super) fn value_among<'e>(entries: &'e [Entry], key: &[u8], seqno: SeqNo) -> Option<&'e Slice> {
     let from = entries.partition_point(|entry| &entry.key[..] < key);
     let mut of_key = entries[from..].iter().take_while(|entry| entry.key == key);
     of_key.find(|entry| [seqno, 0].contains(&entry.trailer.seqno())).map(|entry| &entry.value)

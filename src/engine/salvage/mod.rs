@@ -5,7 +5,7 @@ mod entries;
 mod sorter;
 
 pub(crate) use candidate::{Candidate, HIGHEST_ID};
-pub(crate) use entries::{Entry, Merge, Stream, TableEntries, clip, value_among};
+pub(crate) use entries::{Entry, Merge, Stream, TableEntries, clip};
 pub(crate) use sorter::{Appender, Scratch, Sorted};
 
 use crate::encryption::Keys;
@@ -43,13 +43,12 @@ impl DamagedTable {
 
 /// The intact entries of a damaged table, and its range tombstones.
 pub(crate) struct Salvaged {
-    /// Ascending.
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Sorted,
     pub(crate) tombstones: Fragments,
 }
 
 impl Salvaged {
-    /// Reads the intact entries of a damaged table.
+    /// Reads the intact entries of a damaged table of an open store. They last as long as `scratch`.
     ///
     /// # Errors
     /// `Unsupported` if the table needs a newer version or a format that is not in `formats`. `Io`.
@@ -59,18 +58,40 @@ impl Salvaged {
         keys: &Keys,
         table: &Arc<FileMeta>,
         formats: &FormatRegistry,
+        scratch: &Scratch,
     ) -> Result<Salvaged> {
         let name = FileName::Table(table.number);
         let candidate = Candidate::examine(env, dir, keys, name, table.number, formats, Some(table.clone()))?;
-        let mut rewrite = Rewrite::default();
-        // Without a bound, nothing is spilled.
-        rewrite.add(&candidate, &Scratch::new(env, dir, keys, usize::MAX, 0))?;
-        let mut merge = Merge::new(rewrite.streams, &Some);
-        let entries: Vec<Entry> =
-            std::iter::from_fn(|| merge.next()).filter(|entry| table.contains(&entry.key)).collect();
-        merge.check(dir)?;
-        Ok(Salvaged { entries, tombstones: Fragments::new(rewrite.tombstones) })
+        let mut damage = Vec::new();
+        let tombstones = Fragments::new(tombstones_of(&candidate, &mut damage)?);
+        Ok(Salvaged { entries: candidate.salvaged(Some(table), scratch, &mut damage)?, tombstones })
     }
+}
+
+/// The range tombstones of a table, as the store counts them. If some are lost, adds a sentence to `what`.
+fn tombstones_of(candidate: &Candidate, what: &mut Vec<String>) -> Result<Vec<RangeTombstone>> {
+    let known = candidate.known.as_ref();
+    let mut tombstones = Vec::from_iter(known.iter().flat_map(|meta| meta.kept_tombstones.iter().cloned()));
+    match candidate.reader.as_ref().map(|reader| reader.range_tombstones()) {
+        Some(Ok(fragments)) => {
+            let bounds = known.filter(|meta| meta.clipped);
+            let inside = bounds.map_or_else(|| (*fragments).clone(), |bounds| clip(&fragments, bounds));
+            let counted = |t: RangeTombstone| RangeTombstone {
+                seqno: candidate.seqno_override.unwrap_or(t.seqno),
+                ..t
+            };
+            tombstones.extend(inside.iter().map(counted));
+        }
+        Some(Err(error)) => {
+            entries::check_shortage(&candidate.path, &error)?;
+            what.push(format!("its range deletes are lost ({error})"));
+        }
+        None if known.is_some_and(|meta| meta.range_tombstones > 0) => {
+            what.push("its range deletes are lost".to_owned());
+        }
+        None => {}
+    }
+    Ok(tombstones)
 }
 
 /// The inputs of a rewrite: the entries and range tombstones to merge into new tables, and the damage found
@@ -86,27 +107,8 @@ impl Rewrite {
     /// Adds a table, or the intact part of a damaged one.
     pub(crate) fn add(&mut self, candidate: &Candidate, scratch: &Scratch) -> Result<()> {
         let mut what: Vec<String> = candidate.damage.clone().into_iter().collect();
-        let known = candidate.known.as_ref();
-        let bounds = known.filter(|meta| meta.clipped);
-        self.tombstones.extend(known.iter().flat_map(|meta| meta.kept_tombstones.iter().cloned()));
-        match candidate.reader.as_ref().map(|reader| reader.range_tombstones()) {
-            Some(Ok(fragments)) => {
-                let inside = bounds.map_or_else(|| (*fragments).clone(), |bounds| clip(&fragments, bounds));
-                let counted = |t: RangeTombstone| RangeTombstone {
-                    seqno: candidate.seqno_override.unwrap_or(t.seqno),
-                    ..t
-                };
-                self.tombstones.extend(inside.iter().map(counted));
-            }
-            Some(Err(error)) => {
-                entries::check_shortage(&candidate.path, &error)?;
-                what.push(format!("its range deletes are lost ({error})"));
-            }
-            None if known.is_some_and(|meta| meta.range_tombstones > 0) => {
-                what.push("its range deletes are lost".to_owned());
-            }
-            None => {}
-        }
+        let bounds = candidate.known.as_ref().filter(|meta| meta.clipped);
+        self.tombstones.extend(tombstones_of(candidate, &mut what)?);
         if candidate.is_intact() && what.is_empty() {
             if let Some(reader) = &candidate.reader {
                 let entries = TableEntries::new(reader, candidate.seqno_override, bounds.cloned());

@@ -9,10 +9,10 @@ use esker_format_block::BlockFormat;
 use esker_table::{
     BlockSource, LookupKey, ReadOptions, SeqNo, Slice, TableFormat, TableReader, WriteOptions,
 };
-use std::cell::Cell;
-use std::io;
+use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
 /// A running sort may take this share of the budget, and so may all finished ones together.
 const SHARES: usize = 8;
@@ -31,8 +31,9 @@ pub(crate) struct Scratch {
     share: usize,
     /// How much more memory finished sorts may keep.
     room: Cell<usize>,
-    first_number: u64,
-    next_number: Cell<u64>,
+    new_number: Box<dyn Fn() -> u64>,
+    spills: RefCell<Vec<PathBuf>>,
+    has_failed: Cell<bool>,
 }
 
 /// Ascending entries without duplicates.
@@ -51,17 +52,29 @@ pub(crate) struct Sorter<'a> {
 }
 
 impl Scratch {
-    /// Its spills get the numbers from `first_number` on.
-    pub(crate) fn new(env: &Arc<dyn Env>, dir: &Path, keys: &Keys, budget: usize, first_number: u64) -> Self {
+    /// `new_number` gives each spill a number that no other spill in `dir` has.
+    pub(crate) fn new(
+        env: &Arc<dyn Env>,
+        dir: &Path,
+        keys: &Keys,
+        budget: usize,
+        new_number: impl Fn() -> u64 + 'static,
+    ) -> Scratch {
         Scratch {
             env: Arc::clone(env),
             dir: dir.to_owned(),
             keys: keys.clone(),
             share: budget / SHARES,
             room: Cell::new(budget / SHARES),
-            first_number,
-            next_number: Cell::new(first_number),
+            new_number: Box::new(new_number),
+            spills: RefCell::default(),
+            has_failed: Cell::new(false),
         }
+    }
+
+    /// Whether a sort could not write or read a spill. Such an error says nothing about the sorted table.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.get()
     }
 
     pub(crate) fn sorter(&self) -> Sorter<'_> {
@@ -86,8 +99,8 @@ impl Scratch {
 
     /// Writes ascending entries to a spill.
     fn spill(&self, entries: impl Iterator<Item = Entry>) -> Result<Sorted> {
-        let number = self.next_number.replace(self.next_number.get() + 1);
-        let path = FileName::Spill(number).path(&self.dir);
+        let path = FileName::Spill((self.new_number)()).path(&self.dir);
+        self.spills.borrow_mut().push(path.clone());
         let failed = |error| Error::table(&path, error);
         let mut output =
             TableOutput::create(&*self.env, &path, &self.keys).map_err(|e| Error::io(&path, "create", e))?;
@@ -108,9 +121,9 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        for number in self.first_number..self.next_number.get() {
+        for path in self.spills.get_mut() {
             // The next opening removes a spill that stays.
-            let _ = self.env.remove_file(&FileName::Spill(number).path(&self.dir));
+            let _ = self.env.remove_file(path);
         }
     }
 }
@@ -121,13 +134,13 @@ impl Sorter<'_> {
         // The value may share the memory of a whole block.
         self.entries.push(Entry { value: Slice::copy_from(&entry.value), ..entry });
         if self.bytes > self.scratch.share {
-            let entries = self.take_sorted();
-            self.add_spill(self.scratch.spill(entries.into_iter())?)?;
+            self.spill_entries().inspect_err(|_| self.scratch.has_failed.set(true))?;
         }
         Ok(())
     }
 
-    fn add_spill(&mut self, mut spill: Sorted) -> Result<()> {
+    fn spill_entries(&mut self) -> Result<()> {
+        let mut spill = self.scratch.spill(self.take_sorted().into_iter())?;
         for alike in &mut self.spills {
             alike.push(spill);
             if alike.len() < FAN_IN {
@@ -154,7 +167,8 @@ impl Sorter<'_> {
             self.scratch.room.set(room);
             return Ok(rest);
         }
-        self.scratch.merge(self.spills.into_iter().flatten().chain([rest]).collect())
+        let parts = self.spills.into_iter().flatten().chain([rest]).collect();
+        self.scratch.merge(parts).inspect_err(|_| self.scratch.has_failed.set(true))
     }
 }
 
@@ -187,6 +201,12 @@ impl Sorted {
             Sorted::InMemory(entries) => Stream::Sorted(entries.into_iter()),
             Sorted::Spilled(_, reader) => Stream::Table(Box::new(TableEntries::new(&reader, None, None))),
         }
+    }
+}
+
+impl fmt::Debug for Sorted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sorted").field("len", &self.len()).finish_non_exhaustive()
     }
 }
 

@@ -4,7 +4,7 @@ use super::reader::ValueTables;
 use crate::entry::ValuePlace;
 use crate::error::Result;
 use crate::manifest::FileMeta;
-use crate::salvage;
+use crate::salvage::Sorted;
 use esker_table::{ReadOptions, SeqNo, Slice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(crate) struct Moves {
     pub(crate) out_of: BTreeSet<u64>,
     /// The intact entries of damaged value tables that were given up. An entry goes if its value is not among
     /// them.
-    pub(crate) given_up: Arc<BTreeMap<u64, Vec<salvage::Entry>>>,
+    pub(crate) given_up: Arc<BTreeMap<u64, Sorted>>,
 }
 
 /// A compaction moves at most as many bytes as this many tables have. A table of pointers can stand for
@@ -66,7 +66,7 @@ impl OldValues {
     /// Reads the value of a pointer. `None` if it is damaged and was given up.
     pub(crate) fn get(&self, key: &[u8], seqno: SeqNo, place: ValuePlace) -> Result<Option<Slice>> {
         match self.moves.given_up.get(&place.table) {
-            Some(entries) => Ok(salvage::value_among(entries, key, seqno).cloned()),
+            Some(entries) => entries.value(key, seqno),
             None => {
                 self.tables.get(key, seqno, place, &ReadOptions::default().with_fill_cache(false)).map(Some)
             }

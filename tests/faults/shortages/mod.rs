@@ -118,3 +118,42 @@ fn a_table_that_was_given_up_keeps_its_intact_entries_however_long_it_cannot_be_
     let left = db.range(..).map(Result::unwrap).count() as u32;
     assert!((KEYS * 3 / 4..KEYS).contains(&left), "{left}");
 }
+
+/// The table exceeds the memory that its sort may take. Only failures of the table itself use up attempts.
+#[test]
+fn a_table_that_was_given_up_keeps_its_intact_entries_however_often_a_spill_fails() {
+    const PAIRS: u32 = 3000;
+    let prepare = || {
+        let (env, mut random) = (SimEnv::new(), Random::new(1));
+        let db = open(&env, TableIo::Pread);
+        db.ingest(|to| (0..PAIRS).try_for_each(|key| to.put(key.to_be_bytes(), random.bytes(200)))).unwrap();
+        let (path, len) = env.files().into_iter().find(|(path, _)| path.ends_with(".sst")).unwrap();
+        env.flip(path, len / 2, 1).unwrap();
+        db.scrub_now().unwrap();
+        wait(&env, &db);
+        db.give_up_unreadable(db.unreadable_tables()[0].number);
+        (env, db)
+    };
+    let (env, db) = prepare();
+    let start = env.calls();
+    env.start_trace();
+    wait(&env, &db);
+    let intact = db.range(..).map(Result::unwrap).count();
+    assert!((PAIRS - 50..PAIRS).contains(&(intact as u32)), "{intact}");
+    let mut calls = env.trace();
+    calls.retain(|call| call.path.extension().is_some_and(|kind| kind == "spill"));
+    let first = |op| calls.iter().find(|call| call.op == op).unwrap();
+    let last_read = calls.iter().rfind(|call| call.op == Op::Read).unwrap();
+    for call in [first(Op::Create), first(Op::Append), first(Op::Read), last_read] {
+        let (env, db) = prepare();
+        for _ in 0..10 {
+            env.fail_at(env.calls() + call.number - start, Fault::Io);
+            wait(&env, &db);
+            assert_eq!(db.unreadable_tables().len(), 1, "{call}");
+        }
+        env.clear_faults();
+        wait(&env, &db);
+        assert_eq!(db.range(..).map(Result::unwrap).count(), intact, "{call}");
+        assert!(env.files().iter().all(|(path, _)| !path.ends_with(".spill")), "{call}");
+    }
+}

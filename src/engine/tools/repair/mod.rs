@@ -40,7 +40,7 @@ use log::OldLog;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The options of a repair.
 #[derive(Clone, Debug)]
@@ -250,7 +250,9 @@ impl<'a> Repair<'a> {
         let numbers = names.iter().filter_map(|name| name.number()).chain(known.bypassed.limits.manifest());
         let highest = numbers.max().unwrap_or(0);
         let next_file = trusted.as_ref().map_or(0, |state| state.next_file).max(highest + 1);
-        let scratch = Scratch::new(shared, dir, keys, memory_budget, next_file);
+        let next_spill = AtomicU64::new(next_file);
+        let new_number = move || next_spill.fetch_add(1, Ordering::Relaxed);
+        let scratch = Scratch::new(shared, dir, keys, memory_budget, new_number);
         let listed = known.tables.values().map(|(_, meta)| meta);
         let mut values = ValueRepair::take_from(&mut candidates, listed, dir, env.now_millis(), &scratch)?;
         report.damaged_tables.append(&mut values.damaged);
