@@ -44,6 +44,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("MasterKey", "from_file"),
     ("encryption", "encryptions"),
     ("error", "shown"),
+    ("retention", "seqno_at"),
     ("store", "store_files_among"),
     ("tools", "inspect"),
     // Reads.

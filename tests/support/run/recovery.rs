@@ -107,12 +107,16 @@ impl World {
     }
 
     fn run_repair(&self) -> Check<RepairReport> {
-        let options = set!(
+        let mut options = set!(
             RepairOptions,
             RepairOptions::new(),
             env(Arc::new(self.env.clone())),
             table_format(Arc::new(Bare))
         );
+        if self.env.calls().is_multiple_of(2) {
+            options.memory_budget = esker::MIN_MEMORY_BUDGET;
+            count("RepairOptions::memory_budget", 1);
+        }
         let has_keys = self.env.read_file(format!("/{DIR}/KEYS")).is_ok();
         let options = if has_keys {
             set!(RepairOptions, options, encryption_key(any_key()), encrypt_existing(true))
