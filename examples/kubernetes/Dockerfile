@@ -1,7 +1,7 @@
 # The image for esker.yaml: the command `esker`, and what its scripts need: kubectl, jq and a shell. At the top of a clone:
 #
 #   docker build -f examples/kubernetes/Dockerfile -t esker .
-FROM rust:1-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 COPY . /esker
 RUN cargo install --path /esker/src/server --locked --features s3
 

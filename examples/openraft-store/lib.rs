@@ -13,10 +13,10 @@
 //! *submits* them: they are visible at once, and a callback runs once they are on the device. So the async
 //! runtime never waits for an fsync, and writes that arrive together share one.
 
-#![allow(clippy::result_large_err, reason = "the size of its error is openraft's choice")]
 #![allow(missing_docs, reason = "the macro that declares the types writes items without documentation")]
 
 mod durable;
+mod json;
 mod log_store;
 mod state_machine;
 
@@ -25,7 +25,7 @@ pub use state_machine::{SnapshotBuilder, StateMachine};
 
 use esker::{Db, Error, KeyspaceOptions};
 use serde::{Deserialize, Serialize};
-use std::io::Cursor;
+use std::fmt;
 
 /// A replicated command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +34,15 @@ pub enum Request {
     Set { key: String, value: String },
     /// Deletes a key.
     Delete { key: String },
+}
+
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Request::Set { key, .. } => write!(f, "set {key}"),
+            Request::Delete { key } => write!(f, "delete {key}"),
+        }
+    }
 }
 
 /// The result of a command: the value that the key had before it.
@@ -47,10 +56,6 @@ openraft::declare_raft_types!(
     pub TypeConfig:
         D = Request,
         R = Response,
-        NodeId = u64,
-        Node = openraft::BasicNode,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = Cursor<Vec<u8>>,
 );
 
 /// A log store and a state machine that share `db`.

@@ -1,9 +1,11 @@
 //! [`LogStore`]: the Raft log, the vote and other persistent state.
 
+use crate::json::{decode, encode};
 use crate::{TypeConfig, durable};
 use esker::{Db, Keyspace, WriteBatch};
-use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
-use openraft::{Entry, LogId, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote};
+use openraft::alias::{EntryOf, LogIdOf, VoteOf};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::{OptionalSend, RaftLogReader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
@@ -22,38 +24,20 @@ pub struct LogStore {
     meta: Keyspace,
 }
 
-type Result<T> = std::result::Result<T, StorageError<u64>>;
-
-fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    serde_json::to_vec(value).map_err(io::Error::other)
-}
-
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    serde_json::from_slice(bytes).map_err(io::Error::other)
-}
-
-fn read_error(error: &(impl std::error::Error + 'static)) -> StorageError<u64> {
-    StorageIOError::read_logs(error).into()
-}
-
-fn write_error(error: &(impl std::error::Error + 'static)) -> StorageError<u64> {
-    StorageIOError::write_logs(error).into()
-}
-
 impl LogStore {
     pub(crate) fn new(db: &Db, log: Keyspace, meta: Keyspace) -> LogStore {
         LogStore { db: db.clone(), log, meta }
     }
 
-    fn read_meta<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
-        let found = self.meta.get(key).map_err(|e| read_error(&e))?;
-        found.map(|bytes| decode(&bytes).map_err(|e| read_error(&e))).transpose()
+    fn read_meta<T: DeserializeOwned>(&self, key: &str) -> io::Result<Option<T>> {
+        let found = self.meta.get(key).map_err(io::Error::other)?;
+        found.map(|bytes| decode(&bytes)).transpose()
     }
 
-    async fn write_meta<T: Serialize>(&self, key: &str, value: &T) -> Result<()> {
+    async fn write_meta<T: Serialize>(&self, key: &str, value: &T) -> io::Result<()> {
         let mut batch = WriteBatch::new();
-        self.meta.put_to(&mut batch, key, encode(value).map_err(|e| write_error(&e))?);
-        durable::write(&self.db, &batch).await.map_err(|e| write_error(&e))
+        self.meta.put_to(&mut batch, key, encode(value)?);
+        durable::write(&self.db, &batch).await
     }
 }
 
@@ -61,25 +45,29 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry<TypeConfig>>> {
+    ) -> io::Result<Vec<EntryOf<TypeConfig>>> {
         let key = |bound: Bound<&u64>| bound.map(|index| index.to_be_bytes());
         let entries = self.log.range((key(range.start_bound()), key(range.end_bound())));
         entries
             .map(|pair| {
-                let (_, bytes) = pair.map_err(|e| read_error(&e))?;
-                decode(&bytes).map_err(|e| read_error(&e))
+                let (_, bytes) = pair.map_err(io::Error::other)?;
+                decode(&bytes)
             })
             .collect()
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<TypeConfig>>> {
+        self.read_meta(VOTE)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogStore;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>> {
-        let last_purged_log_id: Option<LogId<u64>> = self.read_meta(PURGED)?;
-        let last = match self.log.last().map_err(|e| read_error(&e))? {
-            Some((_, bytes)) => Some(decode::<Entry<TypeConfig>>(&bytes).map_err(|e| read_error(&e))?.log_id),
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+        let last_purged_log_id: Option<LogIdOf<TypeConfig>> = self.read_meta(PURGED)?;
+        let last = match self.log.last().map_err(io::Error::other)? {
+            Some((_, bytes)) => Some(decode::<EntryOf<TypeConfig>>(&bytes)?.log_id),
             None => last_purged_log_id,
         };
         Ok(LogState { last_purged_log_id, last_log_id: last })
@@ -89,46 +77,42 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<()> {
+    async fn save_vote(&mut self, vote: &VoteOf<TypeConfig>) -> io::Result<()> {
         self.write_meta(VOTE, vote).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>> {
-        self.read_meta(VOTE)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<()> {
+    async fn save_committed(&mut self, committed: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         self.write_meta(COMMITTED, &committed).await
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>> {
-        Ok(self.read_meta::<Option<LogId<u64>>>(COMMITTED)?.flatten())
+    async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<TypeConfig>>> {
+        Ok(self.read_meta::<Option<LogIdOf<TypeConfig>>>(COMMITTED)?.flatten())
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
+        I: IntoIterator<Item = EntryOf<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut batch = WriteBatch::new();
         for entry in entries {
-            let bytes = encode(&entry).map_err(|e| write_error(&e))?;
+            let bytes = encode(&entry)?;
             self.log.put_to(&mut batch, entry.log_id.index.to_be_bytes(), bytes);
         }
-        durable::submit(&self.db, &batch, |result| callback.log_io_completed(result))
-            .map_err(|e| write_error(&e))
+        durable::submit(&self.db, &batch, |result| callback.io_completed(result))
     }
 
-    async fn truncate(&mut self, log_id: LogId<u64>) -> Result<()> {
+    async fn truncate_after(&mut self, last_kept: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
+        let first = last_kept.map_or(0, |log_id| log_id.index + 1);
         let mut batch = WriteBatch::new();
-        self.log.delete_range_to(&mut batch, log_id.index.to_be_bytes()..);
-        durable::write(&self.db, &batch).await.map_err(|e| write_error(&e))
+        self.log.delete_range_to(&mut batch, first.to_be_bytes()..);
+        durable::write(&self.db, &batch).await
     }
 
-    async fn purge(&mut self, log_id: LogId<u64>) -> Result<()> {
+    async fn purge(&mut self, log_id: LogIdOf<TypeConfig>) -> io::Result<()> {
         let mut batch = WriteBatch::new();
         self.log.delete_range_to(&mut batch, ..=log_id.index.to_be_bytes());
-        self.meta.put_to(&mut batch, PURGED, encode(&log_id).map_err(|e| write_error(&e))?);
-        durable::write(&self.db, &batch).await.map_err(|e| write_error(&e))
+        self.meta.put_to(&mut batch, PURGED, encode(&log_id)?);
+        durable::write(&self.db, &batch).await
     }
 }

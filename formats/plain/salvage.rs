@@ -136,7 +136,8 @@ impl Layout {
 
 /// Returns the offset of the checksums, if the pages from `first` on are intact enough to tell it.
 fn find_sums(file: &mut Window<'_>, first: usize) -> Result<Option<usize>> {
-    let sample: Vec<u32> = file.get(first * PAGE, LINE_SUMS * PAGE)?.chunks_exact(PAGE).map(crc32c).collect();
+    let pages = file.get(first * PAGE, LINE_SUMS * PAGE)?;
+    let sample: Vec<u32> = pages.as_chunks::<PAGE>().0.iter().map(|page| crc32c(page)).collect();
     for at in (first * PAGE + LINE..file.file_len()).step_by(LINE) {
         // At least half of the pages must match. A single match may be chance, and some of the pages may be
         // damaged.

@@ -50,7 +50,7 @@ pub(crate) struct HeldOff(());
 pub(crate) fn hold_off() -> HeldOff {
     register_handlers();
     let add = |count| (count != FORKING).then(|| count + 1);
-    while GUARDS.fetch_update(Ordering::Acquire, Ordering::Relaxed, add).is_err() {
+    while GUARDS.try_update(Ordering::Acquire, Ordering::Relaxed, add).is_err() {
         std::thread::yield_now();
     }
     HeldOff(())

@@ -161,7 +161,7 @@ impl AtomicClients {
                 return;
             }
         }
-        call.ended = Some(now).filter(|_| !matches!(response, Response::Unknown { .. }));
+        call.ended = (!matches!(response, Response::Unknown { .. })).then_some(now);
         self.calls.insert(op, (keys, call));
     }
 

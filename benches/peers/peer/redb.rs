@@ -3,7 +3,8 @@
 use super::timed_sync::TimedSync;
 use super::{Order, Peer, Result, Setup, Store, Visit};
 use redb::{
-    Database, Durability, ReadableDatabase, ReadableTableMetadata as _, TableDefinition, WriteTransaction,
+    Database, Durability, ReadableDatabase, ReadableTable as _, ReadableTableMetadata as _, TableDefinition,
+    WriteTransaction,
 };
 use std::path::Path;
 

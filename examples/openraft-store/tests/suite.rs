@@ -1,37 +1,37 @@
 //! Runs openraft's own storage tests, and checks the state after a restart.
 
-#![allow(clippy::result_large_err, reason = "the size of its error is openraft's choice")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 use esker::Db;
-use openraft::entry::FromAppData;
+use futures_util::stream;
+use openraft::alias::EntryOf;
+use openraft::entry::RaftEntry;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{CommittedLeaderId, Entry, LogId, RaftLogReader, StorageError, StorageIOError, Vote};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::testing::log_id;
+use openraft::{RaftLogReader, StorageError, Vote};
 use openraft_store::{LogStore, Request, StateMachine, TypeConfig};
 use tempfile::TempDir;
 
 struct Builder;
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<u64>> {
-        let dir = tempfile::tempdir().map_err(|e| StorageIOError::write(&e))?;
-        let db =
-            Db::builder().memory_budget(8 << 20).open(dir.path()).map_err(|e| StorageIOError::write(&e))?;
-        let (log, state) = openraft_store::open(&db).map_err(|e| StorageIOError::write(&e))?;
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::builder().memory_budget(8 << 20).open(dir.path()).unwrap();
+        let (log, state) = openraft_store::open(&db).unwrap();
         Ok((dir, log, state))
     }
 }
 
-#[test]
-fn openrafts_storage_suite() {
-    Suite::test_all(Builder).unwrap();
+#[tokio::test]
+async fn openrafts_storage_suite() {
+    Suite::test_all(Builder).await.unwrap();
 }
 
-fn entry(index: u64, key: &str, value: &str) -> Entry<TypeConfig> {
-    let mut entry = Entry::from_app_data(Request::Set { key: key.to_owned(), value: value.to_owned() });
-    entry.log_id = LogId::new(CommittedLeaderId::new(1, 0), index);
-    entry
+fn entry(index: u64, key: &str, value: &str) -> EntryOf<TypeConfig> {
+    let request = Request::Set { key: key.to_owned(), value: value.to_owned() };
+    RaftEntry::new_normal(log_id::<TypeConfig>(1, 0, index), request)
 }
 
 #[tokio::test]
@@ -43,8 +43,7 @@ async fn a_restart_finds_everything() {
         let (mut log, mut state) = openraft_store::open(&db).unwrap();
         log.save_vote(&Vote::new(1, 7)).await.unwrap();
         log.blocking_append(entries.clone()).await.unwrap();
-        let responses = state.apply(entries.clone()).await.unwrap();
-        assert_eq!(responses[2].before.as_deref(), Some("1"));
+        state.apply(stream::iter(entries.clone().map(|entry| Ok((entry, None))))).await.unwrap();
         log.purge(entries[0].log_id).await.unwrap();
     }
     let db = Db::open(dir.path()).unwrap();

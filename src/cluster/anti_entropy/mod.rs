@@ -237,7 +237,7 @@ impl AntiEntropy {
     /// Requests the verification of `period`, starting with the next round. `watermark` is the highest
     /// counter of a write from before `period`. A verification that is already running finishes first.
     pub(crate) fn verify(&mut self, period: Period, watermark: u64) {
-        self.wanted = Some((period, watermark)).filter(|_| period > self.verified);
+        self.wanted = (period > self.verified).then_some((period, watermark));
     }
 
     /// Forgets what was verified, because the store lacks data.

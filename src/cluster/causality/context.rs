@@ -205,7 +205,7 @@ impl Context {
         {
             return Err(MalformedContext);
         }
-        let digits = text.as_bytes().chunks_exact(2);
+        let digits = text.as_bytes().as_chunks::<2>().0.iter();
         let bytes: Option<Vec<u8>> = digits
             .map(|pair| {
                 let high = (pair[0] as char).to_digit(16)?;

@@ -89,7 +89,7 @@ impl RateLimit {
 
     /// `None` if `most` compactions have a turn already.
     pub(crate) fn take_turn(&self, most: usize) -> Option<Turn<'_>> {
-        let taken = self.0.turns.fetch_update(Relaxed, Relaxed, |turns| (turns < most).then_some(turns + 1));
+        let taken = self.0.turns.try_update(Relaxed, Relaxed, |turns| (turns < most).then_some(turns + 1));
         taken.ok().map(|_| Turn(&self.0.turns))
     }
 

@@ -78,7 +78,7 @@ impl Polling {
         }
         // Usually the value is 0, and then nothing is written.
         let next = |left: u32| left.checked_sub(1);
-        self.paused.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_err()
+        self.paused.try_update(Ordering::Relaxed, Ordering::Relaxed, next).is_err()
     }
 
     fn refuse(&self, errno: Errno) {

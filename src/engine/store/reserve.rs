@@ -331,10 +331,7 @@ impl Reserve {
         loop {
             let others = self.booked.load(Relaxed);
             has_room(others + bytes)?;
-            if self
-                .booked
-                .fetch_update(Relaxed, Relaxed, |now| (now <= others).then_some(now + bytes))
-                .is_ok()
+            if self.booked.try_update(Relaxed, Relaxed, |now| (now <= others).then_some(now + bytes)).is_ok()
             {
                 return Ok(Promise { total: &self.booked, bytes });
             }

@@ -91,7 +91,7 @@ impl PairFormat {
                         format!("\"{}\"", word.escape_ascii())
                     }
                 };
-                out.extend(words.iter().map(show).collect::<Vec<_>>().join(" ").bytes().chain([b'\n']));
+                out.extend(words.iter().map(show).collect::<Vec<_>>().join(" ").bytes().chain(*b"\n"));
             }
             _ => write_command(words, out),
         }

@@ -49,7 +49,7 @@ fn read(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(resolved?)
         .map_err(|e| format!("cannot read the configuration {shown}: {e}; check the path"))?;
     let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
+        let units = bytes[2..].as_chunks().0.iter().copied().map(unit);
         let wrong =
             |_| format!("the configuration {shown} is not UTF-16, as its first bytes say; save it as UTF-8");
         char::decode_utf16(units).collect::<Result<String, _>>().map_err(wrong)

@@ -160,7 +160,7 @@ mod tests {
     fn half_of_a_value_repeats() {
         let mut value = Vec::new();
         fill_value(3, 4, 1000, &mut value);
-        let distinct: std::collections::HashSet<&[u8]> = value.chunks_exact(8).collect();
+        let distinct: std::collections::HashSet<&[u8; 8]> = value.as_chunks().0.iter().collect();
         assert!((60..=66).contains(&distinct.len()), "{}", distinct.len());
     }
 }

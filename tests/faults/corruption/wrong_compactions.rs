@@ -40,8 +40,7 @@ impl CollectorFactory for Doubts {
     fn check(&self, read: &[&[u8]], written: &[&[u8]], is_repeated: bool) -> Result<(), String> {
         let sum = |all: &[&[u8]]| all.iter().map(|one| u64::from_le_bytes((*one).try_into().unwrap())).sum();
         self.seen.lock().unwrap().push((sum(read), sum(written), is_repeated));
-        let is_wrong =
-            self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let is_wrong = self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         is_wrong.map_or(Ok(()), |_| Err("entries are missing".to_owned()))
     }
 }

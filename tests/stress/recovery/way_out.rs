@@ -61,7 +61,10 @@ impl Schedule {
         let tenant = &mut self.tenants[who];
         let rows = Vec::from_iter(tenant.rows.keys().copied());
         if by_range {
-            rows.chunks_exact(STRIPE).try_for_each(|rows| tenant.delete_range(rows[0]..rows[STRIPE / 2]))?;
+            rows.as_chunks::<STRIPE>()
+                .0
+                .iter()
+                .try_for_each(|rows| tenant.delete_range(rows[0]..rows[STRIPE / 2]))?;
         } else {
             rows.iter().step_by(2).try_for_each(|&row| tenant.delete(&[row]))?;
         }

@@ -86,8 +86,8 @@ fn members_of_the_ring_are_never_removed() {
     for seed in 0..3 {
         let mut world = World::formed(seed, 3);
         let ring: Vec<NodeId> = (0..3).map(|process| world.id(process)).collect();
-        for process in 0..3 {
-            world.processes[process].node.as_mut().unwrap().set_permanent(&ring, secs(0));
+        for process in &mut world.processes[..3] {
+            process.node.as_mut().unwrap().set_permanent(&ring, secs(0));
         }
         world.kill(2);
         world.run_for(secs(4 * QUARTER));

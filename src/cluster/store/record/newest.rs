@@ -188,8 +188,7 @@ fn header<'a>(reader: &mut Reader<'a>, mut visit: impl FnMut(Dot)) -> Option<&'a
 }
 
 fn dot(reader: &mut Reader<'_>, actors: &[u8]) -> Option<Dot> {
-    let actor =
-        actors.chunks_exact(8).nth(reader.number()?)?.try_into().map(u64::from_le_bytes).map(Actor).ok()?;
+    let actor = Actor(u64::from_le_bytes(*actors.as_chunks().0.get(reader.number::<usize>()?)?));
     Some(Dot { actor, counter: reader.u64()? })
 }
 

@@ -30,8 +30,8 @@ impl Handle {
 
     fn decode(bytes: &[u8]) -> Option<Handle> {
         let mut reader = Reader::new(bytes);
-        Some(Handle { offset: reader.u64()?, len: reader.u32()?, ordinal: reader.u32()? })
-            .filter(|_| reader.is_empty())
+        let handle = Handle { offset: reader.u64()?, len: reader.u32()?, ordinal: reader.u32()? };
+        reader.is_empty().then_some(handle)
     }
 }
 

@@ -61,7 +61,8 @@ impl Options {
         if new.is_nan() {
             return Err(ErrorReply::fixed("ERR resulting score is not a number (NaN)"));
         }
-        Ok(Some(new).filter(|_| (!self.only_greater || new > old) && (!self.only_less || new < old)))
+        let is_wanted = (!self.only_greater || new > old) && (!self.only_less || new < old);
+        Ok(is_wanted.then_some(new))
     }
 }
 
