@@ -54,7 +54,8 @@ impl Store for Redb {
     }
 
     fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<bool> {
-        let value = self.db.begin_read()?.open_table(PAIRS)?.get(key)?;
+        let table = self.db.begin_read()?.open_table(PAIRS)?;
+        let value = table.get(key)?;
         Ok(value.map(|value| found(value.value())).is_some())
     }
 
