@@ -1,9 +1,10 @@
 //! [`Client`]: runs every request by the [`Policy`]. `object_store` signs and parses, and repeats nothing.
 
-use crate::connection::http_client;
+use crate::connection::{ForCredentials, http_client};
 use crate::failure::{Failure, root_cause};
 use crate::policy::Policy;
 use crate::settings::Settings;
+use crate::tls;
 use crate::transport::{STALL_TIMEOUT, Transport};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use object_store::RetryConfig;
@@ -57,15 +58,13 @@ impl Stores {
         let builder =
             builder.with_conditional_put(S3ConditionalPut::ETagMatch).with_disable_bulk_delete(true);
 
-        // Services for credentials do not answer as S3 does, so they keep the client of `object_store`.
-        let mut options = settings.http.clone().with_timeout(settings.policy.stall_timeout);
-        let for_credentials = builder.clone().with_client_options(options.clone()).build().or_else(|_| {
-            // A system without root certificates can still use http://. Any other error comes again.
-            options = options.clone().with_no_system_certificates(true);
-            builder.clone().with_client_options(options.clone()).build()
-        })?;
+        let options = settings.http.clone();
+        let tls = tls::config(&options, &settings.authorities)?;
+        let transport = Transport::new(http_client(&options, &tls)?.build()?);
+        let connector = ForCredentials { tls, timeout: settings.policy.stall_timeout };
+        let for_credentials =
+            builder.clone().with_client_options(options.clone()).with_http_connector(connector).build()?;
 
-        let transport = Transport::new(http_client(&options, &settings.authorities)?);
         // A server may guess a missing type: SeaweedFS then packs and unpacks a table with text in it.
         let binary =
             HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))]);
@@ -83,9 +82,6 @@ impl Stores {
 
 impl Client {
     pub(crate) fn new(settings: Settings) -> io::Result<Client> {
-        // It fails if the program has chosen already.
-        #[allow(deprecated, reason = "deprecated only because it has no post-quantum key exchange")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let stores = Stores::new(&settings).map_err(|error| {
             let advice = "the AWS_ variables cannot be used; correct them";
             Failure::new(io::ErrorKind::InvalidInput, advice, root_cause(&*error)).hide(&settings.secrets)

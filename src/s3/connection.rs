@@ -1,31 +1,40 @@
 //! Makes the HTTP client from the options of `object_store`, whose own client hides the progress of uploads.
 
-use crate::settings::is_yes;
+use crate::settings::is_on;
+use object_store::client::{HttpClient, HttpConnector};
 use object_store::{ClientConfigKey as Key, ClientOptions};
-use reqwest::{Certificate, Client, ClientBuilder, NoProxy, Proxy};
+use reqwest::{Client, ClientBuilder, NoProxy, Proxy};
+use rustls::ClientConfig;
 use std::time::Duration;
 
 const USER_AGENT: &str = concat!("esker/", env!("CARGO_PKG_VERSION"));
 
-/// `object_store` has checked all of `options`. `authorities` has certificates in PEM, or nothing.
-pub(crate) fn http_client(options: &ClientOptions, authorities: &[u8]) -> reqwest::Result<Client> {
+/// Connects to the services for credentials. They do not answer as S3 does, so their answers pass unchecked.
+#[derive(Debug)]
+pub(crate) struct ForCredentials {
+    pub(crate) tls: ClientConfig,
+    pub(crate) timeout: Duration,
+}
+
+impl HttpConnector for ForCredentials {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let client =
+            http_client(options, &self.tls).and_then(|builder| builder.timeout(self.timeout).build());
+        client
+            .map(HttpClient::new)
+            .map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })
+    }
+}
+
+pub(crate) fn http_client(options: &ClientOptions, tls: &ClientConfig) -> reqwest::Result<ClientBuilder> {
     let text = |key| options.get_config_value(&key);
-    let mut authorities = Certificate::from_pem_bundle(authorities)?;
-    let mut builder = tuned(options)
+    let builder = tuned(options)
         .user_agent(text(Key::UserAgent).as_deref().unwrap_or(USER_AGENT))
         .https_only(!is_on(options, Key::AllowHttp))
-        .tls_danger_accept_invalid_certs(is_on(options, Key::AllowInvalidCertificates));
-    if let Some(url) = text(Key::ProxyUrl) {
-        let excluded = text(Key::ProxyExcludes).and_then(|hosts| NoProxy::from_string(&hosts));
-        builder = builder.proxy(Proxy::all(url)?.no_proxy(excluded));
-        let pem = text(Key::ProxyCaCertificate).unwrap_or_default();
-        authorities.extend(Certificate::from_pem_bundle(pem.as_bytes())?);
-    }
-    if is_on(options, Key::NoSystemCertificates) {
-        builder.tls_certs_only(authorities).build()
-    } else {
-        builder.tls_certs_merge(authorities).build()
-    }
+        .tls_backend_preconfigured(tls.clone());
+    let Some(url) = text(Key::ProxyUrl) else { return Ok(builder) };
+    let excluded = text(Key::ProxyExcludes).and_then(|hosts| NoProxy::from_string(&hosts));
+    Ok(builder.proxy(Proxy::all(url)?.no_proxy(excluded)))
 }
 
 /// Sets the protocol and the pool of connections.
@@ -56,10 +65,6 @@ fn tuned(options: &ClientOptions) -> ClientBuilder {
     } else {
         builder
     }
-}
-
-fn is_on(options: &ClientOptions, key: Key) -> bool {
-    options.get_config_value(&key).is_some_and(|value| is_yes(&value))
 }
 
 fn duration(options: &ClientOptions, key: Key) -> Option<Duration> {

@@ -16,6 +16,7 @@ const HIDDEN: &str = "***";
 const MAX_WORD_BYTES: usize = 200;
 const MAX_DETAIL_CHARS: usize = 600;
 
+const BUSY: &str = "the server is busy; try again later";
 const SERVER_FAILS: &str = "the server fails; check it, and try again";
 const SERVER_LACKS: &str =
     "the server lacks a request that backups need; the manual's page on buckets names the servers that work";
@@ -34,7 +35,13 @@ const KNOWN: &[(&[&str], io::ErrorKind, &str)] = &[
     (&["NoSuchUpload"], InvalidInput, "the upload was aborted; check the lifecycle rules, and try again"),
     (&["304", "409", "412"], AlreadyExists, "the object exists"),
     (&["InvalidRange", "416"], UnexpectedEof, "the object is shorter"),
-    (&["SlowDown", "OperationAborted", "429"], ResourceBusy, "the server is busy; try again later"),
+    (&["SlowDown", "OperationAborted", "429"], ResourceBusy, BUSY),
+    // These may come with the status 400, as from the service that holds a bucket's keys.
+    (
+        &["Throttling", "ThrottlingException", "KMS.ThrottlingException", "RequestThrottled"],
+        ResourceBusy,
+        BUSY,
+    ),
     (
         &["RequestTimeout", "IncompleteBody", "BadDigest", "XAmzContentSHA256Mismatch", "408", "499"],
         Other,

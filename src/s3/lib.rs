@@ -28,6 +28,7 @@ mod settings;
 mod test_requests;
 #[cfg(test)]
 mod test_server;
+mod tls;
 mod transport;
 
 use esker::tools::BackupPlace;

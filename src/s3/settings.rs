@@ -3,7 +3,7 @@
 use crate::policy::Policy;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
-use object_store::{Certificate, ClientOptions};
+use object_store::{Certificate, ClientConfigKey, ClientOptions};
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -45,7 +45,11 @@ fn wrong(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, what.into())
 }
 
-pub(crate) fn is_yes(value: &str) -> bool {
+pub(crate) fn is_on(options: &ClientOptions, key: ClientConfigKey) -> bool {
+    options.get_config_value(&key).is_some_and(|value| is_yes(&value))
+}
+
+fn is_yes(value: &str) -> bool {
     YES.iter().any(|yes| value.eq_ignore_ascii_case(yes))
 }
 
@@ -67,9 +71,7 @@ impl Settings {
         );
         check_credentials(&variables)?;
         let authorities = read_authorities(&variables)?;
-        let certificates = Certificate::from_pem_bundle(&authorities)?;
-        let mut http =
-            certificates.into_iter().fold(ClientOptions::new(), ClientOptions::with_root_certificate);
+        let mut http = ClientOptions::new();
         let mut builder = AmazonS3Builder::new();
         for (name, value) in &variables {
             let Ok(key) = name.to_ascii_lowercase().parse() else { continue };

@@ -80,7 +80,8 @@ fn every_call_waits_out_throttling() {
     ];
     for call in calls {
         let server = Server::start(|number, _| match number {
-            0..6 => error(503, "SlowDown"),
+            0..3 => error(503, "SlowDown"),
+            3..6 => error(400, "ThrottlingException"),
             6..12 => Reply { status: 429, ..ok("") },
             _ => page(LAST_PAGE),
         });
