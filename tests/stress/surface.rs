@@ -16,7 +16,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ),
     (
         "Keyspace",
-        "get_with get_expiring_with multi_get_with range_with prefix_with cursor_with cursor_within",
+        "get_with get_expiring_with multi_get_with range_with prefix_with cursor_with cursor_within cursor_beside",
     ),
     ("Keyspace Scoped", "fetch"),
     ("Fetch", "if_ready"),
@@ -84,7 +84,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     // The maps of a process: `maps`, of `esker-rocksdb`.
     ("Builder", "log_io"),
     // Several stores: `histories`.
-    ("Backups", "check_key histories remove_many restore_history"),
+    ("Backups", "accept_loss check_key histories remove_many restore_history"),
     // The clients of a server: the tests of `esker-redis`.
     ("Keyspace", "pending_sync"),
     // A store that promises less: `faults`.

@@ -445,6 +445,18 @@ impl Keyspace {
         let (state, point) = self.cursor_parts(Reach::Within(&bounds), options)?;
         Ok(Cursor::at(state, point, bounds, options))
     }
+
+    /// Like [`cursor_within`](Keyspace::cursor_within), but sees the same moment as `other`, which must be a
+    /// cursor of this keyspace.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    pub fn cursor_beside(&self, other: &Cursor, range: impl KeyRange) -> Result<Cursor> {
+        let (bounds, (state, point, options)) = (range.bounds(), other.parts());
+        // That moment may include writes to the new range that are not durable yet.
+        let seqno = self.seqno_to_read(&state, Reach::Within(&bounds), point.seqno, &options)?;
+        Ok(Cursor::at(state, ReadPoint { seqno, ..point }, bounds, &options))
+    }
 }
 
 /// # Name, size and statistics

@@ -42,6 +42,8 @@ pub struct TableInfo {
     pub level: usize,
     /// Its length in bytes, with the long values that it points to.
     pub bytes: u64,
+    /// When it was written, in milliseconds since 1970.
+    pub created_millis: u64,
     /// Its entries, including deletes.
     pub entries: u64,
     /// Its deletes, without range deletes.
@@ -75,6 +77,7 @@ impl View {
                 number: meta.number,
                 level,
                 bytes: meta.size_with_values(),
+                created_millis: meta.created_millis,
                 entries: meta.entries,
                 deletes: meta.deletes,
                 smallest: meta.smallest.clone(),

@@ -69,7 +69,7 @@ pub(crate) fn is_key_file(name: &str) -> bool {
 }
 
 /// The file in which `esker-migrate` and `esker-rocksdb` keep the options of a program for RocksDB. The
-/// engine does not read it.
+/// engine only backs it up.
 pub(crate) const PROGRAM_OPTIONS: &str = "OPTIONS";
 
 /// The folder in which `esker-migrate` builds a store that will replace the one around it.

@@ -56,6 +56,12 @@ impl Cursor {
         Cursor { visible: state.visible(point, options.snapshot.clone(), bounds, &options.tables) }
     }
 
+    /// What [`at`](Cursor::at) has got, besides the bounds.
+    pub(crate) fn parts(&self) -> (Arc<ReadState>, ReadPoint, ReadOptions) {
+        let (point, options) = self.visible.view();
+        (self.visible.state().clone(), point, options)
+    }
+
     /// The current value with its expiry.
     pub(crate) fn expiring_value(&self) -> Value {
         Value { bytes: self.value_slice(), validity: self.visible.validity(), seqno: self.visible.seqno() }

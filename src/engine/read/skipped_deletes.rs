@@ -76,6 +76,11 @@ impl SkippedDeletes {
         &self.state
     }
 
+    /// The snapshot that the scan reads, if it has one.
+    pub(crate) fn snapshot(&self) -> Option<Arc<SnapshotGuard>> {
+        self.snapshot.clone()
+    }
+
     /// Notes that an entry counts as deleted only because it has expired.
     pub(crate) fn note_expired(&mut self) {
         self.has_met_expired = true;

@@ -178,6 +178,11 @@ impl VisibleCursor {
         self.skipped.state()
     }
 
+    /// The instant that the cursor sees, and the options that it was made with.
+    pub(crate) fn view(&self) -> (ReadPoint, super::ReadOptions) {
+        (self.point, super::ReadOptions { snapshot: self.skipped.snapshot(), tables: self.options })
+    }
+
     /// Stops the cursor from copying values. For callers that read them with
     /// [`shared_value`](VisibleCursor::shared_value).
     pub(crate) fn share_values(&mut self) {

@@ -16,7 +16,8 @@ const FORMAT: TextFormat = TextFormat { name: "esker-store-origin", version: 1, 
 pub struct Parent {
     /// The [identity](crate::Generation::identity) of that store.
     pub identity: Option<u128>,
-    /// The generation of that store which the restore began with, or which preceded the copy.
+    /// A generation of that store: the one which the restore began with, or which preceded the copy. If the
+    /// restore went back to an ancestor of that store, its newest.
     pub generation: u64,
     /// The last write that both stores are known to share.
     pub seqno: u64,

@@ -24,8 +24,16 @@ const LOOK_EVERY: Duration = Duration::from_millis(400);
 /// without this file may belong to the user, and is removed only if it is empty.
 pub(crate) const UNFINISHED_CHECKPOINT: &str = "unfinished-checkpoint";
 
-/// The file that marks a directory during a restore.
+/// The file that marks a directory during a restore of the last state.
 pub(crate) const UNFINISHED_RESTORE: &str = "unfinished-restore";
+
+/// The same during a restore of a state that the user has chosen.
+pub(crate) const UNFINISHED_CHOICE: &str = "unfinished-restore-of-a-chosen-state";
+
+/// Whether a file with this name marks a restore of either kind.
+pub(crate) fn is_restore_mark(name: &str) -> bool {
+    [UNFINISHED_RESTORE, UNFINISHED_CHOICE].contains(&name)
+}
 
 /// The stores that this process has open, so that an error about a locked store can say how many handles
 /// still exist.
@@ -108,7 +116,7 @@ pub(crate) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
 
 /// Returns whether the directory listing `names` shows an unfinished restore.
 pub(crate) fn is_half_restored(names: &[String]) -> bool {
-    names.iter().any(|name| name == UNFINISHED_RESTORE) && names.iter().all(|name| name != CURRENT)
+    names.iter().any(|name| is_restore_mark(name)) && names.iter().all(|name| name != CURRENT)
 }
 
 /// Refuses `dir`, which holds `names`, if a restore into it is unfinished.
@@ -158,7 +166,7 @@ pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
     foreign::refuse(env.as_ref(), dir, &names)?;
     let own_files = store_files_among(env.as_ref(), dir, &names)?;
     let ours = |name: &String| {
-        let is_mark = [UNFINISHED_CHECKPOINT, UNFINISHED_RESTORE].contains(&name.as_str());
+        let is_mark = name == UNFINISHED_CHECKPOINT || is_restore_mark(name);
         own_files.contains(name) || is_mark || name == filename::PROGRAM_OPTIONS
     };
     if !names.iter().any(|name| FileName::parse(name).is_some()) {

@@ -4,7 +4,7 @@ use super::buckets::opened;
 use super::{Contents, builder, contents};
 use esker::testing::SimEnv;
 use esker::tools::{Backups, ContinuousBackup, ContinuousOptions, Restored, Until};
-use esker::{Db, Env};
+use esker::{Db, Env, Error};
 use esker_tests::bucket::SimBucket;
 use std::time::{Duration, SystemTime};
 
@@ -40,9 +40,22 @@ impl Backed {
         self.db.put(key, "v").and_then(|()| self.backup.wait(PATIENCE))
     }
 
-    /// What a restore says.
+    /// Whether a restore fails because it would lose writes. It must then have written nothing.
+    pub(super) fn is_lossy(&self, until: Until) -> bool {
+        let restored = self.backups().restore_until(None, until, builder(&self.env), "restored");
+        if let Err(Error::Invalid { option: "accept_loss", .. }) = restored {
+            assert!(self.env.read_dir("restored".as_ref()).is_err());
+            return true;
+        }
+        restored.unwrap();
+        self.env.remove_dir_all("restored".as_ref()).unwrap();
+        false
+    }
+
+    /// What a restore says that accepts losses.
     pub(super) fn report(&self, until: Until) -> esker::Result<Restored> {
-        let restored = self.backups().restore_until(None, until, builder(&self.env), "restored")?;
+        let backups = self.backups().accept_loss(true);
+        let restored = backups.restore_until(None, until, builder(&self.env), "restored")?;
         self.env.remove_dir_all("restored".as_ref()).unwrap();
         Ok(restored)
     }

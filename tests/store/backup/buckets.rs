@@ -122,6 +122,19 @@ fn an_interrupted_removal_and_an_interrupted_backup_block_no_backup() {
 }
 
 #[test]
+fn a_backup_needs_no_file_that_an_interrupted_removal_may_still_delete() {
+    let (env, db, bucket) = filled(2);
+    db.backup(bucket.place()).unwrap();
+    let listed = Vec::from_iter(bucket.objects("files/").into_keys());
+    let notice = listed.join("\n");
+    bucket.put("busy/removal-1", notice.len() as u64, &mut notice.as_bytes()).unwrap();
+    bucket.delete("generations/000001").unwrap();
+    db.backup(bucket.place()).unwrap();
+    listed.iter().for_each(|name| bucket.delete(name).unwrap());
+    assert!(from_bucket(&env, &bucket) == contents(&db));
+}
+
+#[test]
 fn a_slow_backup_gives_way_to_a_later_one_that_has_finished() {
     let (env, db, bucket) = filled(1);
     let (once, store, place) = (Once::new(), db.clone(), bucket.place());

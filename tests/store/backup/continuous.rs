@@ -70,9 +70,10 @@ fn a_restore_to_a_time_has_no_later_write_and_an_idle_store_sends_nothing() {
     let before = backed.bucket.traffic();
     backed.env.advance(100 * HOUR);
     backed.wait();
-    // The wait looks at the generation, and the backup lists the others in case one is of a copy.
+    // The wait looks at the generation. The backup reads its catalog, lists its files, and lists the other
+    // generations in case one is of a copy.
     let after = backed.bucket.traffic();
-    assert_eq!((after.requests, after.bytes_in), (before.requests + 2, before.bytes_in));
+    assert_eq!((after.requests, after.bytes_in), (before.requests + 4, before.bytes_in));
 }
 
 #[test]
@@ -204,6 +205,13 @@ fn a_generation_whose_catalog_has_lost_its_end_is_replaced() {
     assert!(backed.backup.wait(PATIENCE).is_err());
     backed.bucket.set_weather(Weather::Calm);
     backed.db.put("k", "v").map(|()| backed.wait()).unwrap();
+    // Nobody can tell whose the damaged generation was. The store reports it until it is removed.
+    assert!(backed.is_lossy(Until::End));
+    backed.env.advance(HOUR);
+    backed.wait();
+    let error = backed.db.stats().backup.unwrap().error;
+    assert!(error.as_ref().is_some_and(|error| error.contains(&name)), "{error:?}");
+    backed.backups().remove(1).unwrap();
     assert!(backed.at(Until::End).unwrap() == contents(&backed.db));
 }
 
@@ -457,10 +465,11 @@ fn a_restored_store_that_writes_on_leaves_its_history_alone() {
     }
     let now = backed.bucket.objects("");
     assert!(history.iter().all(|(name, bytes)| now.get(name) == Some(bytes)));
-    assert!(
-        backed.at(Until::End).unwrap() == contents(&branch)
-            && backed.at(end).unwrap() == contents(&backed.db)
-    );
+    assert!(backed.at(Until::End).unwrap() == contents(&branch));
+    // The first generations of the branch are pruned, so that time may have been one of its own.
+    assert!(backed.is_lossy(end));
+    backed.backups().restore_history(1, end, builder(&backed.env), "original").unwrap();
+    assert!(contents(&builder(&backed.env).open("original").unwrap()) == contents(&backed.db));
 }
 
 #[test]

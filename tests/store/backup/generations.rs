@@ -195,8 +195,10 @@ fn directories_with_other_files_are_left_alone() {
     for taken in ["mine", "mine/000001.sst", "store"] {
         assert!(matches!(db.backup(path(taken)), Err(Error::NotEmpty { .. })), "{taken}");
         assert!(matches!(backups.restore(None, path(taken)), Err(Error::NotEmpty { .. })), "{taken}");
-        assert!(matches!(Backups::open(path(taken)), Err(Error::Invalid { .. })), "{taken}");
     }
+    assert!(matches!(Backups::open(path("mine")), Err(Error::NotEmpty { .. })));
+    assert!(matches!(Backups::open(path("store")), Err(Error::NotEmpty { .. })));
+    assert!(matches!(Backups::open(path("mine/000001.sst")), Err(Error::Io { .. })));
     assert_eq!(std::fs::read_dir(path("mine")).unwrap().count(), 1);
     assert!(matches!(Db::open(path("backups")), Err(Error::NotEmpty { .. })));
     for refused in

@@ -3,7 +3,7 @@
 use super::backed::{Backed, HOUR};
 use super::{backups, builder};
 use esker::testing::{CrashMode, SimEnv};
-use esker::tools::{Backups, Bucket, ContinuousOptions, RestoreWarning, Until};
+use esker::tools::{Backups, Bucket, ContinuousOptions, RestoreWarning, Restored, Until};
 use esker::{Db, Durability, Env, Error};
 use esker_tests::bucket::Weather;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ fn child_of(parent: &Backed, until: Until) -> Backed {
     let env = SimEnv::new();
     env.advance(HOUR);
     let backups = Backups::open_in(Arc::new(env.clone()), parent.bucket.place()).unwrap();
-    backups.restore_until(None, until, builder(&env), "store").unwrap();
+    backups.accept_loss(true).restore_until(None, until, builder(&env), "store").unwrap();
     let child = Backed::start(env, &parent.bucket, ContinuousOptions::new());
     child.wait();
     child
@@ -31,8 +31,12 @@ pub(super) fn has_rivals(backed: &Backed) -> bool {
     matches!(backed.report(Until::End), Err(Error::Invalid { option: "history", .. }))
 }
 
+/// What a restore gives that accepts losses. Checks that any other fails for each warning but `LeftOut`.
 pub(super) fn result(backed: &Backed, until: Until) -> (u64, Vec<RestoreWarning>) {
-    backed.report(until).map(|restored| (restored.seqno, restored.warnings)).unwrap()
+    let Restored { seqno, warnings, .. } = backed.report(until).unwrap();
+    let has_loss = warnings.iter().any(|warning| !matches!(warning, RestoreWarning::LeftOut { .. }));
+    assert_eq!(backed.is_lossy(until), has_loss, "{warnings:?}");
+    (seqno, warnings)
 }
 
 #[test]
@@ -59,10 +63,70 @@ fn a_restored_store_replaces_its_parent_until_that_writes_on() {
     child.put("own").unwrap();
     assert_eq!(result(&child, Until::End), (4, vec![]));
     assert_eq!(result(&child, Until::Seqno(2)), (2, vec![]));
-    assert_eq!(result(&child, parent.now()), (3, vec![RestoreWarning::BeginsLater { history: 2 }]));
+    assert_eq!(result(&child, parent.now()), (3, vec![]));
     assert!(child.db.stats().backup.unwrap().rivals.is_empty());
     parent.put("later").unwrap();
     assert!(has_rivals(&child));
+}
+
+#[test]
+fn a_moment_may_lie_among_the_writes_before_the_first_generation_of_a_child() {
+    let (parent, env) = (with_writes(3), SimEnv::new());
+    env.advance(HOUR);
+    let backups = Backups::open_in(Arc::new(env.clone()), parent.bucket.place()).unwrap();
+    backups.restore(None, "store").unwrap();
+    builder(&env).open("store").unwrap().put("without a backup", "v").unwrap();
+    env.advance(HOUR);
+    let child = Backed::start(env, &parent.bucket, ContinuousOptions::new());
+    child.wait();
+    parent.env.advance(HOUR + HOUR / 2);
+    assert_eq!(result(&child, parent.now()), (3, vec![RestoreWarning::BeginsLater { history: 2 }]));
+}
+
+#[test]
+fn a_store_that_goes_back_over_earlier_restores_replaces_the_last_one() {
+    let mut last = with_writes(3);
+    for key in ["second", "third"] {
+        last = child_of(&last, Until::End);
+        last.put(key).unwrap();
+    }
+    let back = child_of(&last, Until::Seqno(2));
+    back.put("own").unwrap();
+    assert_eq!(
+        result(&back, Until::End),
+        (3, vec![RestoreWarning::LeftOut { history: 3, first: 3, last: 5 }])
+    );
+    assert_eq!(result(&back, Until::Seqno(1)), (1, vec![]));
+    last.put("still running").unwrap();
+    assert!(has_rivals(&back));
+}
+
+#[test]
+fn a_loss_that_was_accepted_does_not_fail_later_restores() {
+    let parent = with_writes(3);
+    parent.env.advance(HOUR / 60);
+    parent.wait();
+    parent.bucket.delete(&parent.bucket.objects("trails/").pop_last().unwrap().0).unwrap();
+    assert!(parent.is_lossy(Until::End));
+    let child = child_of(&parent, Until::End);
+    assert!(!child.is_lossy(Until::End));
+    let lost = RestoreWarning::LostLog { history: 1, first: 3, last: 3 };
+    assert_eq!(child.report(Until::End).unwrap().warnings, [lost]);
+}
+
+#[test]
+#[cfg(unix)]
+fn stores_and_their_copies_are_private() {
+    use std::os::unix::fs::PermissionsExt;
+    let dir = tempfile::tempdir().unwrap();
+    let [store, backups, checkpoint, restored] =
+        ["store", "backups", "checkpoint", "restored"].map(|name| dir.path().join(name));
+    let db = Db::open(&store).unwrap();
+    db.backup(&backups).and_then(|_| db.checkpoint(&checkpoint)).unwrap();
+    Backups::open(&backups).unwrap().restore(None, &restored).unwrap();
+    for path in [store, backups, checkpoint, restored] {
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0, "{}", path.display());
+    }
 }
 
 #[test]
@@ -298,4 +362,19 @@ fn a_restored_store_whose_clock_is_behind_its_parent_is_named() {
     parent.put("mistake").unwrap();
     child_of(&parent, Until::End);
     assert_eq!(result(&parent, before), (2, vec![RestoreWarning::ClockJumped { last: 2 }]));
+}
+
+#[test]
+fn the_last_state_does_not_replace_an_interrupted_restore_of_a_chosen_one() {
+    let backed = with_writes(3);
+    let restore = |until| backed.backups().restore_until(None, until, builder(&backed.env), "restored");
+    let (name, bytes) = backed.bucket.objects("files/").pop_first().unwrap();
+    backed.bucket.delete(&name).unwrap();
+    for until in [Until::End, Until::Seqno(1)] {
+        assert!(restore(until).unwrap_err().is_corruption());
+    }
+    backed.bucket.put(&name, bytes.len() as u64, &mut &bytes[..]).unwrap();
+    assert!(matches!(restore(Until::End), Err(Error::NotEmpty { .. })));
+    assert!(matches!(builder(&backed.env).open("restored"), Err(Error::NotEmpty { .. })));
+    assert_eq!(restore(Until::Seqno(1)).unwrap().seqno, 1);
 }

@@ -61,7 +61,8 @@ fn a_restore_ends_before_the_change_unless_a_later_generation_is_chosen() {
         }
         let from = |generation, to| {
             let builder = builder(&backed.env);
-            backed.backups().restore_until(Some(generation), Until::Seqno(2), builder, to).unwrap().warnings
+            let backups = backed.backups().accept_loss(generation == 2);
+            backups.restore_until(Some(generation), Until::Seqno(2), builder, to).unwrap().warnings
         };
         assert_eq!((from(1, "old"), from(2, "new")), (vec![], changed.to_vec()));
         assert_eq!(contents(&builder(&backed.env).open("old").unwrap()), before);

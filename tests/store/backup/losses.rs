@@ -156,7 +156,9 @@ fn the_whole_archive_of_a_finished_backup_is_missed() {
     backup.wait(PATIENCE).unwrap();
     db.put("k", "v").and_then(|()| backup.finish(PATIENCE)).unwrap();
     env.remove_dir_all("backups/trails".as_ref()).unwrap();
-    let warnings = backups(&env).restore(None, "restored").unwrap().warnings;
+    let refused = backups(&env).restore(None, "restored");
+    assert!(matches!(refused, Err(Error::Invalid { option: "accept_loss", .. })), "{refused:?}");
+    let warnings = backups(&env).accept_loss(true).restore(None, "restored").unwrap().warnings;
     assert_eq!(warnings, [RestoreWarning::LostLog { history: 1, first: 1, last: 1 }]);
     backups(&env).remove(1).unwrap();
     assert!(files(&env, "/backups/reached/", "").is_empty());

@@ -4,6 +4,7 @@ use super::backed::{Backed, PATIENCE};
 use super::{builder, files};
 use crate::noise;
 use esker::Background;
+use esker::stats::Event;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{ContinuousOptions, RestoreWarning, Until};
 use esker_tests::bucket::{SimBucket, Weather};
@@ -120,4 +121,38 @@ fn the_latest_writes_do_not_wait_for_a_long_backlog() {
     assert!(backed.report(Until::End).unwrap().seqno == 402 && backed.bucket.objects("trails/").len() < 50);
     (0..20).for_each(|_| backed.wait());
     assert_eq!(backed.backups().histories().unwrap()[0].spans[0].seqnos, 0..=402);
+}
+
+#[test]
+fn an_idle_backup_that_has_lost_a_file_reports_and_replaces_it() {
+    let (env, events) = (SimEnv::new(), Arc::new(Mutex::new(String::new())));
+    let heard = events.clone();
+    let listener = move |event: &Event| *heard.lock().unwrap() += &format!("{event:?}");
+    let (db, bucket) =
+        (builder(&env).listener(Arc::new(listener)).open("store").unwrap(), SimBucket::new(&env, 0));
+    let backup = db.back_up_continuously(bucket.place(), ContinuousOptions::new()).unwrap();
+    let backed = Backed { env, db, bucket, backup };
+    backed.wait();
+    backed.put("a").unwrap();
+    for name in backed.bucket.objects("files/").keys() {
+        esker::tools::Bucket::delete(&backed.bucket, name).unwrap();
+    }
+    assert!(backed.at(Until::End).is_err());
+    backed.env.advance(Duration::from_secs(301));
+    backed.wait();
+    assert!(events.lock().unwrap().contains("has lost a file"));
+    assert_eq!(backed.at(Until::End).unwrap().len(), 1);
+    assert_eq!(backed.db.stats().backup.unwrap().error, None);
+}
+
+#[test]
+fn a_backup_replaces_a_lost_file_before_it_finishes() {
+    let Backed { env, db, bucket, backup } = Backed::new(ContinuousOptions::new());
+    db.put("a", "v").unwrap();
+    for name in bucket.objects("files/").keys() {
+        esker::tools::Bucket::delete(&bucket, name).unwrap();
+    }
+    backup.finish(PATIENCE).unwrap();
+    super::buckets::opened(&env, &bucket).restore_until(None, Until::End, builder(&env), "restored").unwrap();
+    assert!(builder(&env).open("restored").unwrap().contains_key("a").unwrap());
 }

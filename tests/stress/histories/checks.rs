@@ -29,14 +29,15 @@ impl Service {
         let restored = Backups::open_in(Arc::new(env.clone()), self.bucket.place_for(&self.machine.env))
             .and_then(|backups| backups.restore_until(None, until, builder(&env, self.is_encrypted), STORE));
         match restored {
-            Ok(restored) if restored.warnings.is_empty() => {
+            Ok(restored) if !self.has_forks || restored.warnings.is_empty() => {
                 count("plain restores", 1);
                 let found = self.read(&env)?;
                 let lacking = promised.iter().find(|moment| !moment.writes.is_subset(&found));
                 let lacking = lacking.map(|moment| moment.seqno);
                 ensure!(lacking.is_none(), "{until:?} lacks the wait at {lacking:?}: {restored:?}");
             }
-            Ok(_) => count("restores with warnings", 1),
+            Ok(_) => count("restores with notices", 1),
+            Err(Error::Invalid { option: "accept_loss", .. }) => count("losses refused", 1),
             Err(Error::Invalid { option: "history", .. }) if self.has_forks => count("rivals refused", 1),
             Err(Error::Invalid { option: "until", .. }) if until != Until::End => count("pruned moments", 1),
             Err(Error::Io { .. }) => count("failed restores", 1),
@@ -48,28 +49,13 @@ impl Service {
         Ok(())
     }
 
-    /// Whether the backup has failed for a file that an interrupted removal may still delete.
-    fn needs_condemned_file(&self) -> bool {
-        let Some(error) = self.machine.db.stats().backup.and_then(|backup| backup.error) else {
-            return false;
-        };
-        let notices = self.bucket.objects("busy/removal-");
-        notices.values().any(|names| String::from_utf8_lossy(names).lines().any(|name| error.contains(name)))
-    }
-
     /// In calm weather, the backup gets all writes. Returns the identity of the store.
     pub(super) fn check_resumes(&mut self) -> Check<Option<u128>> {
         self.story += "; calm";
         self.bucket.set_weather(Weather::Calm);
         self.write()?;
         // The first wait may meet an attempt that has begun in the old weather.
-        let mut has_resumed = self.try_wait()? || (self.has_threads() && self.try_wait()?);
-        // Only a store that went back, or began empty, can need a file that was no longer needed.
-        if !has_resumed && self.has_forks && self.needs_condemned_file() {
-            self.story += "; the notice of a removal expires";
-            self.pass(HOUR + HOUR / 60);
-            has_resumed = self.try_wait()?;
-        }
+        let has_resumed = self.try_wait()? || (self.has_threads() && self.try_wait()?);
         ensure!(has_resumed, "shipping does not resume: {:?}", self.machine.db.stats().backup);
         let file = String::from_utf8(self.machine.env.read_file(format!("{STORE}/STORE-ID"))?)?;
         let id = file.lines().find_map(|line| line.strip_prefix("store ")?.rsplit(' ').next());
@@ -90,14 +76,18 @@ impl Service {
         for moment in self.moments[self.first_own..].iter().filter(|moment| moment.at + KEEP_FOR > now) {
             let env = self.new_disk();
             let until = Until::Seqno(moment.seqno);
-            let restored =
-                self.frozen(&env)?.restore_history(number, until, builder(&env, self.is_encrypted), STORE);
+            let restored = self.frozen(&env)?.accept_loss(true).restore_history(
+                number,
+                until,
+                builder(&env, self.is_encrypted),
+                STORE,
+            );
             ensure!(restored.is_ok() && self.read(&env)? == moment.writes, "{until:?} gives {restored:?}");
             count("kept moments", 1);
         }
         if !self.has_forks {
             let env = self.new_disk();
-            let Restored { warnings, seqno, .. } = self.frozen(&env)?.restore_until(
+            let Restored { warnings, seqno, .. } = self.frozen(&env)?.accept_loss(true).restore_until(
                 None,
                 Until::End,
                 builder(&env, self.is_encrypted),

@@ -14,7 +14,8 @@ use service::Service;
 /// A run that never reaches one of these would prove little.
 const EVENTS: &[&str] = &[
     "plain restores",
-    "restores with warnings",
+    "restores with notices",
+    "losses refused",
     "rivals refused",
     "bad listings",
     "pruned files",

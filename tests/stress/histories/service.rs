@@ -281,7 +281,7 @@ impl Service {
     /// A new disk with the end of the newest history, or with its first moment.
     fn restored(&mut self, is_early: bool) -> Check<SimEnv> {
         let env = self.new_disk();
-        let backups = self.frozen(&env)?;
+        let backups = self.frozen(&env)?.accept_loss(true);
         let history = backups.histories()?.pop().ok_or("the place has no history")?;
         let until = if is_early { Until::Seqno(*history.spans[0].seqnos.start()) } else { Until::End };
         let restored =

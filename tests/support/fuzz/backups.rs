@@ -148,7 +148,11 @@ fn backups(env: &SimEnv) -> Backups {
 fn restore(env: &SimEnv, until: Until) -> Option<Restored> {
     let outside = || Vec::from_iter(env.files().into_iter().filter(|(path, _)| !path.contains(RESTORED)));
     let before = outside();
-    let restored = backups(env).restore_until(None, until, builder(env), RESTORED).inspect_err(refusal).ok();
+    let restored = backups(env)
+        .accept_loss(true)
+        .restore_until(None, until, builder(env), RESTORED)
+        .inspect_err(refusal)
+        .ok();
     assert_eq!(outside(), before);
     assert_eq!(env.read_file(format!("{RESTORED}/CURRENT")).is_ok(), restored.is_some());
     restored

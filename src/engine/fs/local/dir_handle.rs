@@ -22,7 +22,8 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The permissions of new files and directories, before the process's umask.
+/// The permissions of new files and directories, before the process's umask. The directory of a store decides
+/// who may read it, so whatever lies within is open to those.
 const FILE_MODE: Mode = Mode::from_raw_mode(0o666);
 const DIR_MODE: Mode = Mode::from_raw_mode(0o777);
 

@@ -106,7 +106,11 @@ impl Env for LocalEnv {
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let missing: Vec<&Path> =
             path.ancestors().take_while(|p| !p.as_os_str().is_empty() && !p.exists()).collect();
-        fs::create_dir_all(path)?;
+        let mut builder = fs::DirBuilder::new();
+        // Stores, checkpoints, backups and exports are private, unless the user makes their directories.
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+        builder.recursive(true).create(path)?;
         missing.iter().rev().try_for_each(|created| self.sync_dir(parent_of(created)))
     }
 

@@ -134,7 +134,7 @@ impl NewGeneration {
         });
         let presence = Arc::new(Mutex::new(Presence { notice, has_lapsed: false }));
         Ok(NewGeneration {
-            backups: Backups { storage: renewing(storage, &presence) },
+            backups: Backups::of(renewing(storage, &presence)),
             number,
             present,
             condemned,
@@ -171,23 +171,38 @@ impl NewGeneration {
         }
         pieces.truncate(worth_keeping(&pieces, file.end));
         let (content, count) = (rest(&pieces), self.copied_files.fetch_add(1, Relaxed));
-        let piece = match pool.storage.bucket() {
+        match pool.storage.bucket() {
             None => {
-                pool.copy_in(name, content, &pool.storage.path(&format!("{INCOMING}/copy-{count}")), check)?
+                let tmp = pool.storage.path(&format!("{INCOMING}/copy-{count}"));
+                pieces.push(pool.copy_in(name, content, &tmp, check)?);
             }
             Some(bucket) => {
-                // An object cannot be renamed, so its digest must be known first.
-                let (offset, len, digest) = (content.start, content.len(), pool.digest_of(content)?);
-                let piece = Stored { name: name.to_owned(), offset, len, digest };
-                if self.condemned.contains(&piece.full_name()) {
-                    return Err(taken_by_removal(&pool.storage, &piece.full_name()));
-                }
+                let new = self.uncondemned_pieces(&pool, name, content)?;
                 check()?;
-                pool.upload(&**bucket, &piece, content).map(|()| piece)?
+                for piece in new {
+                    pool.upload(&**bucket, &piece, file.from(piece.offset).up_to(piece.end()))?;
+                    pieces.push(piece);
+                }
             }
-        };
-        self.copied_bytes.fetch_add(piece.len, Relaxed);
-        pieces.push(piece);
+        }
+        self.copied_bytes.fetch_add(content.len(), Relaxed);
+        Ok(pieces)
+    }
+
+    /// Names `content` for a bucket, whose objects cannot be renamed. The delete of an interrupted removal
+    /// may still arrive, so content whose name it lists becomes two pieces, which have other names.
+    fn uncondemned_pieces(&self, pool: &Pool, name: &str, content: Content<'_>) -> Result<Vec<Stored>> {
+        let (offset, len, digest) = (content.start, content.len(), pool.digest_of(content)?);
+        let piece = Stored { name: name.to_owned(), offset, len, digest };
+        if !self.condemned.contains(&piece.full_name()) {
+            return Ok(vec![piece]);
+        }
+        if len < 2 {
+            return Err(taken_by_removal(&pool.storage, &piece.full_name()));
+        }
+        let middle = offset + len / 2;
+        let mut pieces = self.uncondemned_pieces(pool, name, content.up_to(middle))?;
+        pieces.extend(self.uncondemned_pieces(pool, name, content.from(middle))?);
         Ok(pieces)
     }
 

@@ -4,7 +4,7 @@ use super::pool::Stored;
 use super::storage::Storage;
 use super::warning::RestoreWarning;
 use crate::error::Result;
-use crate::fs::filename::{CURRENT, is_key_file};
+use crate::fs::filename::{CURRENT, PROGRAM_OPTIONS, is_key_file};
 use crate::record::text::{TextFormat, numbers};
 use crate::store::descent::Parent;
 use crate::store::store_id::Identity;
@@ -16,7 +16,7 @@ pub(super) const GENERATIONS: &str = "generations";
 
 const FORMAT: TextFormat = TextFormat {
     name: "esker-backup",
-    version: 4,
+    version: 5,
     advice: "this generation cannot be restored: use another; removing this one may also remove the log after it",
 };
 
@@ -202,7 +202,9 @@ impl Catalog {
 
     /// The oldest version that has its lines and files. Earlier releases would take those for damage.
     fn format(&self) -> TextFormat {
-        let version = if self.generation.parent.is_some() || self.has_new_lifetimes {
+        let version = if self.pieces().any(|piece| piece.name == PROGRAM_OPTIONS) {
+            5
+        } else if self.generation.parent.is_some() || self.has_new_lifetimes {
             4
         } else if self.generation.is_encrypted || self.archive.is_some() {
             3

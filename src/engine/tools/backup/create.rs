@@ -20,7 +20,7 @@ use super::storage::Storage;
 use crate::api::Db;
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
-use crate::fs::filename::{CHANGES, CURRENT, FileName, KEY_FILES};
+use crate::fs::filename::{CHANGES, CURRENT, FileName, KEY_FILES, PROGRAM_OPTIONS};
 use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::fs::{Env, foreign};
 use crate::key_file;
@@ -159,6 +159,7 @@ pub(super) fn backup(
     let scratch = MemoryEnv::within(core.store.env.clone());
     let (files, room_checked_in) = Default::default();
     let mut run = Run { core, env, new: &new, continued, scratch, known, found, files, room_checked_in };
+    run.add_program_options(origin)?;
     let Captured { seqno, millis: created_millis, state, .. } = run.copy_store()?;
     let has_new_lifetimes = seqno > 0 && state.lifetimes_changed_after >= seqno;
     // It keeps replaced tables on the disk.
@@ -249,7 +250,9 @@ impl Run<'_> {
         let files = Vec::from_iter(state.files());
         let added = self.new.backups.storage.for_each(&files, |&file| self.add_table(state, file))?;
         for (file @ DataFile::Table(table), pieces) in files.into_iter().zip(added) {
-            self.found.0.extend(pieces.first().map(|whole| (checksums::key(state, table), whole.digest)));
+            if let [whole] = &pieces[..] {
+                self.found.0.insert(checksums::key(state, table), whole.digest);
+            }
             self.files.insert(file.name().to_string(), pieces);
         }
         // The MANIFEST of a read-only store may have fields that this version does not know. So it is copied
@@ -335,6 +338,17 @@ impl Run<'_> {
             let pieces = self.add_scratch(name)?;
             self.files.insert(name.to_owned(), pieces);
         }
+        Ok(())
+    }
+
+    fn add_program_options(&mut self, origin: &Path) -> Result<()> {
+        let path = origin.join(PROGRAM_OPTIONS);
+        let file = match self.env.open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            opened => opened.map_err(|error| Error::io(&path, "open", error))?,
+        };
+        let pieces = self.new.add(PROGRAM_OPTIONS, Content::of(&*file, &path, file.len()), || Ok(()))?;
+        self.files.insert(PROGRAM_OPTIONS.to_owned(), pieces);
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use super::{in_place, restore};
 use crate::api::{Builder, Db};
 use crate::encryption::MasterKey;
 use crate::error::{Error, Result};
-use crate::fs::filename::is_key_file;
+use crate::fs::filename::{LOST_AND_FOUND, is_key_file};
 use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::fs::{DirLock, Env, LocalEnv, LockMode, foreign};
 use crate::key_file;
@@ -50,6 +50,7 @@ const MARK: &str = "ESKER-BACKUPS";
 #[derive(Clone, Debug)]
 pub struct Backups {
     pub(super) storage: Storage,
+    pub(super) accepts_loss: bool,
 }
 
 /// Whether a place has backups, though it lacks the mark. A rule that expires old objects takes that first.
@@ -62,11 +63,24 @@ fn has_backups(storage: &Storage) -> Result<bool> {
     if storage.bucket().is_some() { search() } else { search().or(Ok(false)) }
 }
 
+/// The error for a place that holds something else than backups.
+fn not_backups(storage: &Storage, stranger: &str) -> Error {
+    let what = format!(
+        "it holds `{stranger}` or other files, and no generations of backups; name the folder of the backups \
+         itself, or an empty directory for new ones"
+    );
+    Error::NotEmpty { path: storage.place.path.clone(), what }
+}
+
 impl Backups {
+    pub(super) fn of(storage: Storage) -> Backups {
+        Backups { storage, accepts_loss: false }
+    }
+
     /// Opens the backups in a directory or a bucket.
     ///
     /// # Errors
-    /// `Invalid` if the place has no backups. `NotEmpty` if it is a store of another engine. `Io`.
+    /// `Invalid` if the place is missing or empty. `NotEmpty` if it holds something else than backups. `Io`.
     pub fn open(place: impl Into<BackupPlace>) -> Result<Backups> {
         Backups::open_in(Arc::new(LocalEnv), place)
     }
@@ -91,19 +105,23 @@ impl Backups {
             },
         };
         if !is_marked && !has_backups(&storage)? {
+            let names = storage.list("")?;
+            if let Some((stranger, _)) = names.iter().find(|(name, _)| name != LOST_AND_FOUND) {
+                return Err(not_backups(&storage, stranger));
+            }
             let what = format!(
                 "{} has no file {MARK}; give a directory to which a store or a cluster was backed up",
                 storage.place
             );
             return Err(Error::invalid("backups", what));
         }
-        Ok(Backups { storage })
+        Ok(Backups::of(storage))
     }
 
     /// Sets up a place for backups durably, and locks a directory exclusively. It must be empty, or hold
     /// [`MARK`] or one of `marks`.
     pub(super) fn create(storage: Storage, marks: &[&str]) -> Result<(Backups, Option<Box<dyn DirLock>>)> {
-        let backups = Backups { storage };
+        let backups = Backups::of(storage);
         let (storage, env, root) = (&backups.storage, &*backups.storage.env, &backups.storage.place.path);
         let names = match storage.bucket() {
             Some(_) => storage.list("")?.into_iter().map(|(name, _)| name).collect(),
@@ -117,10 +135,7 @@ impl Backups {
             if storage.bucket().is_none() {
                 foreign::refuse(env, root, &names)?;
             }
-            let what = format!(
-                "it holds `{stranger}` or other files, and no generations of backups; choose an empty directory"
-            );
-            return Err(Error::NotEmpty { path: root.to_owned(), what });
+            return Err(not_backups(storage, stranger));
         }
         let Some(lock) = backups.lock(LockMode::Exclusive)? else {
             backups.mark_bucket()?;
@@ -285,7 +300,14 @@ impl Backups {
     ) -> Result<Generation> {
         let _lock = self.lock(LockMode::Shared)?;
         let (generation, files) = self.store(generation.map_or_else(|| self.newest_with(node), Ok)?, node)?;
-        restore::restore(&self.pool(), &files, to.as_ref(), restore::Ending::Plain(None)).map(|()| generation)
+        restore::restore(
+            &self.pool(),
+            &files,
+            to.as_ref(),
+            restore::Goal::Chosen,
+            restore::Ending::Plain(None),
+        )
+        .map(|()| generation)
     }
 
     /// Checks that `key` opens a generation, or the store of one `node` in it. The default is the newest one

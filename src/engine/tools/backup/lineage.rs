@@ -5,7 +5,7 @@
 //! among them.
 
 use super::archive::{self, Chunk, Chunks};
-use super::catalog::{Catalog, GENERATIONS, Generation, NO_NODE};
+use super::catalog::{Catalog, GENERATIONS, Generation};
 use super::generations::Backups;
 use super::reach::Reach;
 use super::timeline::{Entry, Point, Timeline};
@@ -38,6 +38,8 @@ pub(super) struct Lineage {
     pub(super) unreadable: BTreeMap<u64, Error>,
     /// The last chunk of each archive that has no generation.
     pub(super) orphans: Vec<Chunk>,
+    /// The numbers of the generations of clusters, each with its time.
+    pub(super) clusters: Vec<(u64, u64)>,
 }
 
 impl Lineage {
@@ -66,7 +68,8 @@ impl Lineage {
         })?;
         for (&number, entry) in numbers.iter().zip(read) {
             match entry {
-                Ok(entry) => entries.extend(entry),
+                Ok(entry) if entry.generation.nodes.is_empty() => entries.push(entry),
+                Ok(entry) => lineage.clusters.push((number, entry.generation.created_millis)),
                 Err(error) => _ = lineage.unreadable.insert(number, error),
             }
         }
@@ -146,10 +149,9 @@ impl Lineage {
     }
 }
 
-/// `None` for a cluster.
-fn entry_of(Catalog { generation, identity, archive, has_new_lifetimes, stores }: Catalog) -> Option<Entry> {
+fn entry_of(Catalog { generation, identity, archive, has_new_lifetimes, .. }: Catalog) -> Entry {
     let count = identity.map_or(0, |identity| identity.count);
-    stores.contains_key(NO_NODE).then_some(Entry { generation, count, archive, has_new_lifetimes })
+    Entry { generation, count, archive, has_new_lifetimes }
 }
 
 /// Without an identity, only the path tells stores apart.

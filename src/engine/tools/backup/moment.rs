@@ -4,7 +4,7 @@ use super::catalog::{Generation, NO_NODE};
 use super::generations::Backups;
 use super::lineage::Lineage;
 use super::replay::replay;
-use super::restore::{Ending, restore};
+use super::restore::{Ending, Goal, restore};
 use super::route::{Route, Start};
 use super::timeline::Limit;
 use super::warning::RestoreWarning;
@@ -26,7 +26,7 @@ pub enum Until {
     /// Changes of keyspaces, options and keys have no number. The result has those before the next write,
     /// but ends before one that narrows a time to live or a FIFO limit. If the backups lack that state, the
     /// restore fails. Only a generation that you choose can [bring](RestoreWarning::LifetimesChanged) such a
-    /// limit.
+    /// limit, if you accept the loss.
     ///
     /// A restored store uses the later numbers again. For a number from before that restore, call
     /// [`Backups::restore_history`].
@@ -49,7 +49,7 @@ pub struct Restored {
     pub seqno: u64,
     /// No write in it is later than this, in milliseconds since 1970.
     pub millis: u64,
-    /// How it may differ from what was asked. **Show these to the user.**
+    /// The losses that were [accepted](Backups::accept_loss), and the writes that earlier restores left out.
     pub warnings: Vec<RestoreWarning>,
 }
 
@@ -73,6 +73,14 @@ impl Until {
 }
 
 impl Backups {
+    /// Whether a restore succeeds although the backups lack, or may lack, writes that were asked for. It then
+    /// gives the nearest state, and names what may be missing in its [warnings](Restored::warnings). By
+    /// default it fails, before it has written anything.
+    #[must_use]
+    pub fn accept_loss(self, accepts_loss: bool) -> Backups {
+        Backups { accepts_loss, ..self }
+    }
+
     /// Restores `generation` as a store in `to`, which must be missing or empty. `None` stands for the newest
     /// state of a store, which includes the writes of a [continuous backup](Db::back_up_continuously) after
     /// its last generation. Every byte is checked. The store is durable when the call returns. The generation
@@ -84,10 +92,12 @@ impl Backups {
     ///
     /// # Errors
     /// `Invalid` for the option `history` if the place has rival [histories](Backups::histories), and none is
-    /// chosen. `Invalid` if there is no such generation, or it is of a cluster. `NotEmpty` if `to` has files,
-    /// unless an interrupted restore left them. `Locked` if another restore writes there. `Corruption` if the
-    /// generation is damaged: no older one is tried. `WrongKey` if encrypted writes follow it: use
-    /// [`restore_until`](Backups::restore_until). `Unsupported`, `Io`.
+    /// chosen, and for [`accept_loss`](Backups::accept_loss) if the newest state may be lost.
+    /// `Invalid` if there is no such generation, or it is of a cluster. `NotEmpty` if `to` has files,
+    /// unless an interrupted restore left them; the newest state does not replace a chosen one that way.
+    /// `Locked` if another restore writes there. `Corruption` if the generation is damaged: no older one is
+    /// tried. `WrongKey` if encrypted writes follow it: use [`restore_until`](Backups::restore_until).
+    /// `Unsupported`, `Io`.
     pub fn restore(&self, generation: Option<u64>, to: impl AsRef<Path>) -> Result<Generation> {
         let Some(number) = generation else {
             let Restored { generation, warnings, .. } =
@@ -100,9 +110,10 @@ impl Backups {
         // This restore must work even if all else is broken. Its store then counts as a rival.
         let lineage = Lineage::read(self).unwrap_or_default();
         if let Some(index) = lineage.index_of(number) {
-            parent.known_seqno = lineage.timelines[index].last_seqno();
+            parent.known_seqno = lineage.timelines[index].known_seqno();
         }
-        restore(&self.pool(), &files, to.as_ref(), Ending::Plain(Some(parent))).map(|()| generation)
+        restore(&self.pool(), &files, to.as_ref(), Goal::Chosen, Ending::Plain(Some(parent)))
+            .map(|()| generation)
     }
 
     /// Like [`restore`](Backups::restore), for the last state that the backups have at the moment `until`.
@@ -116,7 +127,7 @@ impl Backups {
     ///
     /// # Errors
     /// Those of [`restore`](Backups::restore) and of [`Builder::open`]. `Invalid` if no generation is old
-    /// enough.
+    /// enough. `WrongKey` if the builder has a key, and the store was not encrypted at that moment.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -166,15 +177,25 @@ impl Backups {
         let _lock = self.lock(LockMode::Shared)?;
         let mut route = Route::find(self, start, until.limit(self.storage.env.now_millis()))?;
         self.fit_key(&mut builder, &mut route)?;
+        if !self.accepts_loss && !route.losses.is_empty() {
+            let losses = Vec::from_iter(route.losses.iter().map(ToString::to_string)).join("; also, ");
+            let what = format!(
+                "nothing was restored: {losses}. To take the state at the write {} all the same, restore with \
+                 `--accept-loss`",
+                route.last
+            );
+            return Err(Error::invalid("accept_loss", what));
+        }
         let (generation, files) = self.store(route.generation.number, NO_NODE)?;
         // A removal and a backup may have given the number to another one.
         if generation != route.generation {
             return Err(self.no_generation(generation.number));
         }
-        let mut reached = generation.as_parent(generation.seqno, generation.created_millis);
-        reached.known_seqno = route.known_seqno;
+        let is_last = matches!(start, Start::OnlyLine) && until == Until::End;
+        let goal = if is_last { Goal::Last } else { Goal::Chosen };
+        let mut reached = route.parent;
         if route.chunks.is_empty() {
-            restore(&self.pool(), &files, to, Ending::Plain(Some(reached)))?;
+            restore(&self.pool(), &files, to, goal, Ending::Plain(Some(reached)))?;
         } else {
             let mut add_writes = |dir: &Path| {
                 let writes = (generation.seqno, route.last);
@@ -183,20 +204,28 @@ impl Backups {
                 }
                 Ok(reached)
             };
-            restore(&self.pool(), &files, to, Ending::Replay(&mut add_writes))?;
+            restore(&self.pool(), &files, to, goal, Ending::Replay(&mut add_writes))?;
         }
-        Ok(Restored { generation, seqno: reached.seqno, millis: reached.millis, warnings: route.warnings })
+        let warnings = [route.losses, route.notices].concat();
+        Ok(Restored { generation, seqno: reached.seqno, millis: reached.millis, warnings })
     }
 
-    /// Checks the builder's key. Takes it away for a moment before the store was encrypted.
+    /// Checks the builder's key. For a moment before the store was encrypted, takes it away if the builder
+    /// accepts plain files.
     fn fit_key(&self, builder: &mut Builder, route: &mut Route) -> Result<()> {
         let Generation { number, is_encrypted, .. } = route.generation;
         match &builder.settings.master_key {
             Some(key) if is_encrypted => _ = self.check_key(Some(number), None, key)?,
+            Some(_) if !builder.settings.encrypts_existing => {
+                let what = format!(
+                    "generation {number} is not encrypted; restore it without a key, and then run `esker encrypt`"
+                );
+                return Err(Error::WrongKey { path: self.storage.place.path.clone(), what });
+            }
             Some(_) => {
                 builder.settings.master_key = None;
                 builder.settings.encrypts_existing = false;
-                route.warnings.push(RestoreWarning::NotEncrypted);
+                route.notices.push(RestoreWarning::NotEncrypted);
             }
             None if is_encrypted && !route.chunks.is_empty() => {
                 let what = format!(

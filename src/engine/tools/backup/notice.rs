@@ -176,6 +176,6 @@ pub(super) fn lapsed() -> io::Error {
 
 /// The error of a backup that needs the file `name`, which a removal has taken or may take.
 pub(super) fn taken_by_removal(storage: &Storage, name: &str) -> Error {
-    let what = "a removal of old backups takes this file; try again when it has finished, or an hour after it was interrupted";
+    let what = "a removal of old backups takes this file; try again";
     storage.failed(name, "keep")(io::Error::new(io::ErrorKind::WouldBlock, what))
 }

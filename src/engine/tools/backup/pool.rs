@@ -5,7 +5,7 @@ use super::digest::{Content, Digest, Output, Source};
 use super::storage::{ADVICE, MISSING, Storage};
 use crate::error::{Error, Result};
 use crate::fs::Env;
-use crate::fs::filename::{BYPASSED, CHANGES, FileName, KEY_FILES};
+use crate::fs::filename::{BYPASSED, CHANGES, FileName, KEY_FILES, PROGRAM_OPTIONS};
 use esker_table::codec::checksum::crc32c_append;
 use esker_table::{ByteSource, Slice};
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub(super) struct Stored {
 /// Whether a backup can have a file with this name.
 pub(super) fn is_file_name(name: &str) -> bool {
     use FileName::{Current, Manifest, Table, Wal};
-    [BYPASSED, CHANGES].contains(&name)
+    [BYPASSED, CHANGES, PROGRAM_OPTIONS].contains(&name)
         || KEY_FILES.contains(&name)
         || matches!(FileName::parse(name), Some(Current | Manifest(_) | Wal(_) | Table(_)))
 }

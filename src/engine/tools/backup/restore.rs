@@ -15,7 +15,9 @@ use crate::error::{Error, Result};
 use crate::fs::filename::{CURRENT, FileName, LOCK, LOST_AND_FOUND, STORE_ORIGIN};
 use crate::fs::{self, Env, LockMode, foreign};
 use crate::store::descent::Parent;
-use crate::store::directory::{self, UNFINISHED_RESTORE, create_dir, is_half_restored};
+use crate::store::directory::{
+    self, UNFINISHED_CHOICE, UNFINISHED_RESTORE, create_dir, is_half_restored, is_restore_mark,
+};
 use crate::tools::checkpoint::write_mirror;
 use std::io;
 use std::path::Path;
@@ -31,6 +33,15 @@ pub(super) enum Ending<'a> {
     /// Nothing. The store has this parent, unless it comes from a cluster.
     Plain(Option<Parent>),
     Replay(Replay<'a>),
+}
+
+/// Which state a restore is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// The last one, which is what a program restores by itself when it finds no store.
+    Last,
+    /// A moment, generation or history that the user has named.
+    Chosen,
 }
 
 /// Lists the names in `dir`, except [`LOST_AND_FOUND`]. Creates the directory if it is missing.
@@ -51,12 +62,13 @@ pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
 }
 
 /// See [`Backups::restore`](super::Backups::restore).
-pub(super) fn restore(pool: &Pool, files: &Files, to: &Path, ending: Ending<'_>) -> Result<()> {
+pub(super) fn restore(pool: &Pool, files: &Files, to: &Path, goal: Goal, ending: Ending<'_>) -> Result<()> {
     let env = &*pool.storage.env;
     let to = &env.absolute(to).map_err(|error| Error::io(to, "find", error))?;
     // Check before locking, so that no lock file is created in somebody else's directory.
     leftovers(env, to)?;
     let _lock = directory::lock(env, to, LockMode::Exclusive)?;
+    let mark = take_over_mark(env, to, goal)?;
     // What came from a bucket is worth keeping.
     let resumes = pool.storage.bucket().is_some();
     let may_stay = |name: &str| match ending {
@@ -64,19 +76,43 @@ pub(super) fn restore(pool: &Pool, files: &Files, to: &Path, ending: Ending<'_>)
         Ending::Replay(_) => name == REPLAYING,
     };
     clear(env, to, |name| resumes && may_stay(name))?;
-    let mark = to.join(UNFINISHED_RESTORE);
-    env.create(&mark).map_err(|error| Error::io(&mark, "create", error))?;
+    let path = to.join(mark);
+    env.create(&path).map_err(|error| Error::io(&path, "create", error))?;
     sync(env, to)?;
     let filled = match ending {
-        Ending::Plain(parent) => fill(pool, files, to, UNFINISHED_RESTORE).map(|()| parent),
-        Ending::Replay(replay) => fill_and_replay(pool, files, to, replay).map(Some),
+        Ending::Plain(parent) => fill(pool, files, to, mark).map(|()| parent),
+        Ending::Replay(replay) => fill_and_replay(pool, files, to, mark, replay).map(Some),
     };
-    filled.and_then(|parent| finish(env, to, parent)).inspect_err(|error| {
+    filled.and_then(|parent| finish(env, to, mark, parent)).inspect_err(|error| {
         // Remove the copied files, because the disk may be full. The next attempt removes any that remain.
         if !resumes || error.is_out_of_space() {
             drop(clear(env, to, |_| false));
         }
     })
+}
+
+/// Returns the name of the marker for `goal`, and gives it to the marker of an interrupted restore.
+///
+/// # Errors
+/// `NotEmpty` if the last state would take the place of a chosen one. It may have the very mistake that the
+/// user is undoing.
+fn take_over_mark(env: &dyn Env, dir: &Path, goal: Goal) -> Result<&'static str> {
+    let names = names_in(env, dir)?;
+    let has = |mark: &str| names.iter().any(|name| name == mark);
+    if goal == Goal::Last {
+        if has(UNFINISHED_CHOICE) {
+            let what = "a restore of a chosen moment, generation or history into it has not finished; run that \
+                        restore again, or empty the directory to get the last state";
+            return Err(Error::NotEmpty { path: dir.to_owned(), what: what.to_owned() });
+        }
+        return Ok(UNFINISHED_RESTORE);
+    }
+    if has(UNFINISHED_RESTORE) {
+        let path = dir.join(UNFINISHED_CHOICE);
+        env.rename(&dir.join(UNFINISHED_RESTORE), &path)
+            .map_err(|error| Error::io(&path, "create", error))?;
+    }
+    Ok(UNFINISHED_CHOICE)
 }
 
 /// Copies the files to `dir`, unless they are there. CURRENT gets the name `current`.
@@ -108,7 +144,7 @@ fn has_pieces(pool: &Pool, path: &Path, pieces: &[Stored]) -> bool {
     file.len() == pieces.last().map_or(0, Stored::end) && pieces.iter().all(has)
 }
 
-fn fill_and_replay(pool: &Pool, files: &Files, to: &Path, replay: Replay<'_>) -> Result<Parent> {
+fn fill_and_replay(pool: &Pool, files: &Files, to: &Path, mark: &str, replay: Replay<'_>) -> Result<Parent> {
     let (env, dir) = (&*pool.storage.env, &to.join(REPLAYING));
     for name in names_in(env, dir)?.iter().filter(|name| !files.contains_key(*name)) {
         fs::remove_if_there(env, &dir.join(name))?;
@@ -117,7 +153,7 @@ fn fill_and_replay(pool: &Pool, files: &Files, to: &Path, replay: Replay<'_>) ->
     let parent = replay(dir)?;
     let is_mirror = |name: &str| matches!(FileName::parse(name), Some(FileName::Mirror(_)));
     for name in names_in(env, dir)?.iter().filter(|name| is_file_name(name) || is_mirror(name)) {
-        let path = to.join(if name == CURRENT { UNFINISHED_RESTORE } else { name });
+        let path = to.join(if name == CURRENT { mark } else { name });
         env.rename(&dir.join(name), &path).map_err(|error| Error::io(&path, "create", error))?;
     }
     sync(env, to)?;
@@ -125,13 +161,12 @@ fn fill_and_replay(pool: &Pool, files: &Files, to: &Path, replay: Replay<'_>) ->
     sync(env, to).map(|()| parent)
 }
 
-fn finish(env: &dyn Env, to: &Path, parent: Option<Parent>) -> Result<()> {
+fn finish(env: &dyn Env, to: &Path, mark: &str, parent: Option<Parent>) -> Result<()> {
     if let Some(parent) = parent {
         parent.save(env, to)?;
     }
     let current = to.join(CURRENT);
-    env.rename(&to.join(UNFINISHED_RESTORE), &current)
-        .map_err(|error| Error::io(&current, "create", error))?;
+    env.rename(&to.join(mark), &current).map_err(|error| Error::io(&current, "create", error))?;
     sync(env, to)
 }
 
@@ -143,7 +178,7 @@ fn leftovers(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     let mut names = names_in(env, dir)?;
     let is_ours = is_half_restored(&names);
     foreign::refuse(env, dir, &names)?;
-    names.retain(|name| name != LOCK && name != UNFINISHED_RESTORE);
+    names.retain(|name| name != LOCK && !is_restore_mark(name));
     let is_restored = |name: &str| {
         let stem = name.trim_end_matches(".tmp");
         FileName::parse(name).is_some() || is_file_name(stem) || stem == STORE_ORIGIN || name == REPLAYING

@@ -4,10 +4,11 @@ use super::archive::{self, Chunk};
 use super::catalog::{Generation, NO_NODE};
 use super::generations::Backups;
 use super::history::{History, histories_of};
-use super::lineage::Lineage;
+use super::lineage::{Lineage, Link};
 use super::timeline::{Limit, Point, Source, Timeline};
 use super::warning::RestoreWarning;
 use crate::error::{Error, Result};
+use crate::store::descent::Parent;
 use crate::store::openings::is_first_count;
 use esker_table::SeqNo;
 
@@ -28,9 +29,12 @@ pub(super) struct Route {
     pub(super) chunks: Vec<Chunk>,
     /// No commit after this write is replayed.
     pub(super) last: SeqNo,
-    /// The last write of its history.
-    pub(super) known_seqno: SeqNo,
-    pub(super) warnings: Vec<RestoreWarning>,
+    /// The store that the result replaces, if nothing is replayed.
+    pub(super) parent: Parent,
+    /// Why the result may lack writes that were asked for.
+    pub(super) losses: Vec<RestoreWarning>,
+    /// What the result lacks by the user's choice, now or in an earlier restore.
+    pub(super) notices: Vec<RestoreWarning>,
 }
 
 /// The search for a route.
@@ -50,9 +54,11 @@ impl Route {
         };
         let timelines = search.lineage.timelines.iter();
         let number = route.generation.number;
-        route.warnings.extend(timelines.filter_map(|one| one.doubt_lifetimes(number, limit.seqno)));
-        let unreadable = search.lineage.unreadable.keys();
-        route.warnings.extend(unreadable.map(|&generation| RestoreWarning::Unreadable { generation }));
+        route.losses.extend(timelines.filter_map(|one| one.doubt_lifetimes(number, limit.seqno)));
+        if !matches!(start, Start::Generation(_)) {
+            let unreadable = search.lineage.unreadable.keys();
+            route.losses.extend(unreadable.map(|&generation| RestoreWarning::Unreadable { generation }));
+        }
         Ok(route)
     }
 }
@@ -75,11 +81,12 @@ impl Search<'_> {
         }
         let tips = self.lineage.tips().into_iter();
         let (old_enough, later): (Vec<_>, Vec<_>) = tips.partition(|&tip| self.state_along(tip).is_some());
-        let mut route = match old_enough[..] {
+        let tip = match old_enough[..] {
             [] => return Err(unreadable.values().next().cloned().unwrap_or_else(too_early)),
-            [tip] => self.along(tip)?,
+            [tip] => tip,
             _ => return Err(self.rivals()),
         };
+        let mut route = self.along(tip)?;
         // A continuous backup may have got further than a single one with a higher number.
         let may_be_overtaken = !route.generation.is_continued
             && (self.backups.storage.bucket().is_some() || !orphans.is_empty());
@@ -89,8 +96,16 @@ impl Search<'_> {
             return Err(error.clone());
         }
         let passed_over = later.into_iter().map(|tip| timelines[tip].number());
-        route.warnings.extend(passed_over.map(|history| RestoreWarning::BeginsLater { history }));
+        route.losses.extend(passed_over.map(|history| RestoreWarning::BeginsLater { history }));
+        route.losses.extend(self.newer_cluster(&timelines[tip]));
         Ok(route)
+    }
+
+    /// Names a backup of a cluster that was made after the end of `timeline`, and within the limit.
+    fn newer_cluster(&self, timeline: &Timeline) -> Option<RestoreWarning> {
+        let is_newer = |millis: u64| timeline.known_millis() < millis && millis <= self.limit.millis;
+        let &(generation, _) = self.lineage.clusters.iter().rfind(|(_, millis)| is_newer(*millis))?;
+        (self.limit.seqno == SeqNo::MAX).then_some(RestoreWarning::NewerCluster { generation })
     }
 
     fn rivals(&self) -> Error {
@@ -130,28 +145,51 @@ impl Search<'_> {
         let (index, state) = self.state_along(tip).ok_or_else(too_early)?;
         let state = self.before_later_limits(&timelines[index], state)?;
         let mut route = self.route_to(&timelines[index], &state)?;
-        route.warnings = self.doubts(&timelines[index], &state);
+        route.losses = self.doubts(&timelines[index], &state);
         if !self.is_before_forks(tip, index, &state) {
-            route.warnings.push(RestoreWarning::BeginsLater { history: timelines[tip].number() });
+            route.losses.push(RestoreWarning::BeginsLater { history: timelines[tip].number() });
         }
         if self.lineage.ancestors(index).any(|link| self.limit.is_before(link.parent.millis)) {
-            route.warnings.push(RestoreWarning::ClockJumped { last: timelines[index].last_seqno() });
-            route.warnings.dedup();
+            route.losses.push(RestoreWarning::ClockJumped { last: timelines[index].last_seqno() });
+            route.losses.dedup();
         }
-        for link in self.lineage.ancestors(index) {
-            let history = timelines[link.index].number();
-            let last = timelines[link.index].last_seqno();
-            if last > link.parent.seqno {
-                route.warnings.push(RestoreWarning::LeftOut { history, first: link.parent.seqno + 1, last });
-            } else if link.is_guessed {
-                route.warnings.push(RestoreWarning::Unidentified { history });
-            }
-            // What was lost only after the restore is in the child.
-            let parent = &timelines[link.index];
-            let went_further = parent.reaches.iter().any(|reach| reach.seqno > link.parent.seqno);
-            route.warnings.extend(parent.lost_end().filter(|_| went_further));
+        self.tell_of_ancestors(index, &mut route);
+        // The user leaves the whole line, so the result replaces its tip, which has had the same writes.
+        if tip != index && self.links_between(tip, index).all(|(_, link)| state.last <= link.parent.seqno) {
+            let newest = &timelines[tip].entries[timelines[tip].entries.len() - 1].generation;
+            route.parent = Parent {
+                identity: newest.identity,
+                generation: newest.number,
+                known_seqno: timelines[tip].known_seqno(),
+                ..route.parent
+            };
         }
         Ok(route)
+    }
+
+    /// Names the writes that the ancestors of the timeline `index` have had, and that it lacks.
+    fn tell_of_ancestors(&self, index: usize, route: &mut Route) {
+        for link in self.lineage.ancestors(index) {
+            let parent = &self.lineage.timelines[link.index];
+            let (history, last) = (parent.number(), parent.last_seqno());
+            if last > link.parent.seqno {
+                route.notices.push(RestoreWarning::LeftOut { history, first: link.parent.seqno + 1, last });
+            } else if link.is_guessed {
+                route.notices.push(RestoreWarning::Unidentified { history });
+            }
+            // What was lost only after the restore is in the child. What that restore knew of was accepted.
+            if parent.known_seqno() > link.parent.known_seqno {
+                route.losses.extend(parent.lost_end());
+            } else if parent.known_seqno() > link.parent.seqno {
+                route.notices.extend(parent.lost_end());
+            }
+        }
+    }
+
+    /// The links from the timeline `tip` up to its ancestor `index`, each with the index of its child.
+    fn links_between(&self, tip: usize, index: usize) -> impl Iterator<Item = (usize, Link)> {
+        let children = std::iter::once(tip).chain(self.lineage.ancestors(tip).map(|link| link.index));
+        children.zip(self.lineage.ancestors(tip)).take_while(move |(child, _)| *child != index)
     }
 
     /// Replaces a state whose limits were narrowed after the chosen write. They could remove its entries.
@@ -171,16 +209,16 @@ impl Search<'_> {
     }
 
     /// Whether the `state` of the timeline `index` is surely the moment that the line up to `tip` had.
-    fn is_before_forks(&self, mut tip: usize, index: usize, state: &Point) -> bool {
-        while let Some(link) = self.lineage.links[tip].filter(|_| tip != index) {
+    fn is_before_forks(&self, tip: usize, index: usize, state: &Point) -> bool {
+        let was_running = self.limit.millis < self.lineage.timelines[index].known_millis();
+        self.links_between(tip, index).all(|(child, link)| {
+            let first = &self.lineage.timelines[child].entries[0];
+            // The child's writes before its first generation have no times.
+            let was_unchanged = first.generation.seqno <= link.parent.seqno;
+            let is_before_child = state.last < link.parent.seqno || was_running || was_unchanged;
             // If the child's first generations are pruned, its clock may have shown this time too.
-            let is_whole = is_first_count(self.lineage.timelines[tip].entries[0].count);
-            if self.limit.seqno > link.parent.seqno && !(is_whole && state.last < link.parent.seqno) {
-                return false;
-            }
-            tip = link.index;
-        }
-        true
+            self.limit.seqno <= link.parent.seqno || (is_first_count(first.count) && is_before_child)
+        })
     }
 
     fn after_generation(&self, number: u64) -> Result<Route> {
@@ -190,13 +228,21 @@ impl Search<'_> {
             part.push(entry.clone(), entry.archive.and_then(|id| whole.archives.get(&id).cloned()));
         }
         let state = part.state_at(self.limit).ok_or_else(too_early)?;
-        let warnings = match whole.state_at(self.limit) {
+        let mut route = self.route_to(&part, &state)?;
+        route.parent.known_seqno = whole.known_seqno();
+        match whole.state_at(self.limit) {
             Some(Point { last, .. }) if last > state.last => {
-                vec![RestoreWarning::LeftOut { history: whole.number(), first: state.last + 1, last }]
+                let left_out =
+                    RestoreWarning::LeftOut { history: whole.number(), first: state.last + 1, last };
+                if self.limit.seqno == SeqNo::MAX && self.limit.millis == u64::MAX {
+                    route.notices.push(left_out);
+                } else {
+                    route.losses.push(left_out);
+                }
             }
-            _ => self.doubts(whole, &state),
-        };
-        Ok(Route { warnings, known_seqno: whole.last_seqno(), ..self.route_to(&part, &state)? })
+            _ => route.losses = self.doubts(whole, &state),
+        }
+        Ok(route)
     }
 
     fn route_to(&self, timeline: &Timeline, state: &Point) -> Result<Route> {
@@ -213,13 +259,11 @@ impl Search<'_> {
             }
             debug_assert!(reached >= state.last, "a state lies beyond its archive");
         }
-        Ok(Route {
-            generation,
-            chunks,
-            last: state.last,
-            known_seqno: timeline.last_seqno(),
-            warnings: Vec::new(),
-        })
+        let parent = Parent {
+            known_seqno: timeline.known_seqno(),
+            ..generation.as_parent(generation.seqno, generation.created_millis)
+        };
+        Ok(Route { generation, chunks, last: state.last, parent, losses: Vec::new(), notices: Vec::new() })
     }
 
     /// Why a state may not be that of the limit.

@@ -141,9 +141,20 @@ impl Timeline {
         self.points.last_key_value().map_or(0, |(_, point)| point.last)
     }
 
+    /// The last write that it is known to have had, even if its log is lost.
+    pub(super) fn known_seqno(&self) -> SeqNo {
+        self.reaches.iter().map(|reach| reach.seqno).fold(self.last_seqno(), SeqNo::max)
+    }
+
+    /// The latest time at which its store is known to have been running.
+    pub(super) fn known_millis(&self) -> u64 {
+        let last = self.points.last_key_value().map_or(0, |(_, point)| point.millis);
+        self.reaches.iter().map(|reach| reach.millis).fold(last, u64::max)
+    }
+
     /// Names the writes after its last state that it has had.
     pub(super) fn lost_end(&self) -> Option<RestoreWarning> {
-        let last = self.reaches.iter().max()?.seqno;
+        let last = self.known_seqno();
         let first = self.last_seqno().checked_add(1)?;
         (first <= last).then(|| RestoreWarning::LostLog { history: self.number(), first, last })
     }

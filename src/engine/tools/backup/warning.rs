@@ -4,6 +4,9 @@ use std::fmt;
 
 /// How a [restored](super::Restored) store may differ from what was asked. Writes are given by their sequence
 /// numbers, and [histories](super::History) by their numbers.
+///
+/// If it means that the store may lack writes that were asked for, the restore fails unless the
+/// [loss is accepted](super::Backups::accept_loss). The others tell of earlier choices.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RestoreWarning {
@@ -59,7 +62,13 @@ pub enum RestoreWarning {
         /// Its number.
         generation: u64,
     },
-    /// A key was given, but the store was not encrypted at that moment. It opens without the key.
+    /// A backup of a cluster is newer than the restored state. The store may be one of its nodes.
+    NewerCluster {
+        /// The number of that backup.
+        generation: u64,
+    },
+    /// A key was given with [`encrypt_existing`](crate::Builder::encrypt_existing), and the store was not
+    /// encrypted at that moment. It opens without the key.
     NotEncrypted,
     /// The chosen generation has a time to live or a FIFO limit that was narrowed after the chosen write.
     /// The store may lack entries that the old one kept.
@@ -114,6 +123,11 @@ impl fmt::Display for RestoreWarning {
             RestoreWarning::Unreadable { generation } => {
                 write!(f, "generation {generation} cannot be read, and may be of a store with other writes")
             }
+            RestoreWarning::NewerCluster { generation } => write!(
+                f,
+                "generation {generation} is of a cluster, and may have later writes of this store; restore it \
+                 with `esker cluster restore`, or choose the store with `--history`"
+            ),
             RestoreWarning::NotEncrypted => f.write_str(
                 "the store was not encrypted at that moment; open it without a key, or run `esker encrypt`",
             ),

@@ -3,6 +3,7 @@
 use super::job::Job;
 use crate::error::Result;
 use crate::tools::backup::catalog::{self, Catalog, Generation};
+use crate::tools::backup::pool::Pool;
 use crate::tools::backup::reach::Reach;
 use crate::tools::backup::storage::Storage;
 use esker_table::SeqNo;
@@ -14,7 +15,8 @@ const WHOLE_READ_EVERY: Duration = Duration::from_secs(60);
 /// How often the [`Reach`] of a growing archive is recorded. With each chunk it would double the puts.
 const RECORD_EVERY: Duration = Duration::from_secs(60);
 
-/// How often the backup searches for a restored copy that has replaced its store.
+/// How often the backup searches for a restored copy that has replaced its store, and for the files of its
+/// generation.
 const SEARCH_EVERY: Duration = Duration::from_secs(300);
 
 /// See the head of this file. Times are those of the monotonic clock.
@@ -36,6 +38,8 @@ pub(super) struct Base {
     /// Whether a restore would take a copy for the successor of this store. A new generation shows that the
     /// store still runs, and makes the two rivals.
     pub(super) is_replaced: bool,
+    /// Whether a file of the generation is gone. A new generation brings it back, or does without it.
+    pub(super) lacks_file: bool,
     /// The last search for such a copy, and the newest generation then.
     searched_at: Duration,
     newest_seen: u64,
@@ -53,15 +57,22 @@ impl Base {
             recorded: generation.seqno,
             recorded_at: now,
             is_replaced: false,
+            lacks_file: false,
             searched_at: now,
             newest_seen: generation.number,
             generation,
         }
     }
 
-    /// Whether its catalog is neither removed nor found damaged.
-    pub(super) fn is_there(&mut self, storage: &Storage) -> Result<bool> {
-        let now = storage.env.monotonic();
+    /// Whether its catalog is neither removed nor found damaged. The end of the backup is the last chance to
+    /// replace a lost file, so its files count too then.
+    pub(super) fn is_there(&mut self, job: &Job) -> Result<bool> {
+        let (storage, now) = (&job.storage, job.now());
+        if job.signals.is_finishing()
+            && check_files(storage, self.generation.number).is_err_and(|error| error.is_corruption())
+        {
+            return Ok(false);
+        }
         if now.saturating_sub(self.read_whole_at) < WHOLE_READ_EVERY {
             return catalog::is_in_archive(storage, &self.generation, self.archive);
         }
@@ -124,6 +135,17 @@ impl SuccessorSearch {
         }
         Ok((is_replaced, numbers.last().copied().unwrap_or(0)))
     }
+}
+
+/// Checks that the files of a generation are there. A generation that is gone has none.
+///
+/// # Errors
+/// `Corruption` names the first one that is not. `Io`.
+pub(super) fn check_files(storage: &Storage, number: u64) -> Result<()> {
+    let Some(catalog) = intact_catalog(storage, number)? else { return Ok(()) };
+    let pool = Pool { storage: storage.clone() };
+    let listing = pool.list()?;
+    catalog.pieces().try_for_each(|file| pool.check_len(&listing, file))
 }
 
 fn intact_catalog(storage: &Storage, number: u64) -> Result<Option<Catalog>> {

@@ -6,7 +6,7 @@
 //!       └────────────┴───────────────────┘ the archive breaks, or its generation is removed
 //! ```
 
-use super::base::Base;
+use super::base::{Base, check_files};
 use super::job::Job;
 use super::pruner::Pruner;
 use crate::error::{Error, Result};
@@ -120,7 +120,7 @@ impl Shipper {
     pub(super) fn step(&mut self) {
         let mut outcome = self.ship();
         if outcome.is_ok() {
-            self.search_for_successor();
+            self.inspect_place();
         }
         // Also after a failure, whose cause may lie in the old generation.
         if self.is_generation_due() {
@@ -142,13 +142,25 @@ impl Shipper {
         }
     }
 
-    /// Listings may be slow while puts work, so the log is sent meanwhile.
-    fn search_for_successor(&mut self) {
+    /// Searches for a successor, and for the files of the generation. Listings may be slow while puts work,
+    /// so the log is sent meanwhile.
+    fn inspect_place(&mut self) {
         let State::Archiving(base) = &mut self.state else { return };
         let Some(search) = base.begin_search(&self.job) else { return };
-        let job = self.job.clone();
-        let found = self.ship_beside(&|| search.run(&job.storage), &AtomicBool::new(true));
+        let (job, number) = (self.job.clone(), base.generation.number);
+        let inspect = || (search.run(&job.storage), check_files(&job.storage, number));
+        let (found, checked) = self.ship_beside(&inspect, &AtomicBool::new(true));
         self.tend_base(|base, _| found.map(|found| base.end_search(found)));
+        if let State::Archiving(base) = &mut self.state
+            && let Err(error) = checked
+            && error.is_corruption()
+        {
+            base.lacks_file = true;
+            let text = format!("it cannot be restored until a new generation is complete: {error}");
+            job.core.store.events.report(&format_args!("the continuous backup has lost a file, and {text}"));
+            job.show(|lag| lag.stats.error = Some(text.clone()));
+            self.attempt_error = Some(text);
+        }
     }
 
     /// No write depends on this `work`, so its failure fails no wait.
@@ -225,7 +237,7 @@ impl Shipper {
                 // Anybody may remove a generation, and an archive is worthless without one.
                 let is_new_promise = last > base.seen_with || self.job.signals.is_awaited();
                 let is_due = is_new_promise || self.job.has_passed(LONG_PAUSE, Some(base.read_whole_at));
-                if is_due && !base.is_there(&self.job.storage)? {
+                if is_due && !base.is_there(&self.job)? {
                     std_lock(&self.job.backlog).discard(base.archive);
                     self.job.show(|lag| lag.stats.seqno = None);
                     let what =
@@ -248,6 +260,9 @@ impl Shipper {
         if let State::Archiving(base) = &self.state {
             let is_outdated =
                 job.has_passed(interval, Some(base.began_at)) && job.core.seqno() > base.generation.seqno;
+            if base.lacks_file {
+                return has_paused(GENERATION_PAUSE);
+            }
             return has_paused(LONG_PAUSE) && (is_outdated || base.is_replaced);
         }
         // A program often makes its keyspaces just after the start. So the first pauses are shorter.
