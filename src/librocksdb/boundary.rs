@@ -51,6 +51,7 @@ macro_rules! handles {
 /// | `Lent<H>` | a pointer to a handle that is a [`Lent`] | an `Option` of an `Arc` with the value |
 /// | `&Lent<H>` | the same | the `Arc`. Null is an error |
 /// | `copied bytes` | a pointer and a length | a copy that is made first, for bytes that may lie in a `&mut H` |
+/// | `kept bytes` | a pointer and a length | an `Option` of [`Kept`] |
 /// | `bytes`, `?bytes` | a pointer and a length | `&[u8]`, or an `Option` of it |
 /// | `text`, `path` | a C string | `Cow<str>`, `PathBuf` |
 /// | `out T` | a pointer, which may be null | [`Out`] |
@@ -117,6 +118,9 @@ macro_rules! function {
             let $p = unsafe { $crate::boundary::array($p.cast::<u8>(), len) }.to_vec();
             $($convert)*
         ] ($($($r)*)?) }
+    };
+    ($h:tt $c:tt $v:tt ($p:ident: kept bytes $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const std::ffi::c_char, len: usize) $p => Kept::new($p, len) }
     };
     ($h:tt $c:tt $v:tt ($p:ident: bytes $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *const std::ffi::c_char, len: usize) $p => array($p.cast::<u8>(), len) }
@@ -266,6 +270,28 @@ pub(crate) unsafe fn strings<'a>(
             .zip(array(lens, count))
             .map(|(start, len)| array(start.cast(), *len))
             .collect()
+    }
+}
+
+/// Bytes that the program keeps, and may change between calls. RocksDB's header has it do so for the bounds
+/// of iterators, for as long as they are set and an iterator uses them.
+pub(crate) struct Kept(rocksdb_slice_t);
+
+// SAFETY: The bytes are only read, and no thread changes them during a call that reads them.
+unsafe impl Send for Kept {}
+// SAFETY: The same.
+unsafe impl Sync for Kept {}
+
+impl Kept {
+    pub(crate) unsafe fn new(data: *const c_char, size: usize) -> Option<Kept> {
+        (!data.is_null()).then_some(Kept(rocksdb_slice_t { data, size }))
+    }
+}
+
+impl AsRef<[u8]> for Kept {
+    fn as_ref(&self) -> &[u8] {
+        // SAFETY: `IterBound` asks only when RocksDB would read the bytes too, and copies them at once.
+        unsafe { array(self.0.data.cast(), self.0.size) }
     }
 }
 

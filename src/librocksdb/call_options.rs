@@ -29,11 +29,11 @@ functions! {
     fn rocksdb_readoptions_set_snapshot(options: &mut rocksdb_readoptions_t, snapshot: Lent<rocksdb_snapshot_t>) {
         options.refer_to_snapshot(snapshot.as_ref())
     }
-    fn rocksdb_readoptions_set_iterate_lower_bound(options: &mut rocksdb_readoptions_t, key: ?bytes) {
-        options.lower_bound = key.map(Into::into)
+    fn rocksdb_readoptions_set_iterate_lower_bound(options: &mut rocksdb_readoptions_t, key: kept bytes) {
+        options.lower_bound.set(key)
     }
-    fn rocksdb_readoptions_set_iterate_upper_bound(options: &mut rocksdb_readoptions_t, key: ?bytes) {
-        options.upper_bound = key.map(Into::into)
+    fn rocksdb_readoptions_set_iterate_upper_bound(options: &mut rocksdb_readoptions_t, key: kept bytes) {
+        options.upper_bound.set(key)
     }
     fn rocksdb_readoptions_set_timestamp(options: &mut rocksdb_readoptions_t, time: ?bytes) {
         options.has_timestamp = time.is_some()

@@ -168,6 +168,16 @@ impl Options {
         matches!(self.get("DBOptions", name), Some("true" | "1"))
     }
 
+    /// The compaction filters and their factories, of all column families.
+    pub(crate) fn compaction_filters(&self) -> Vec<String> {
+        let options = self.0.lines().filter_map(|line| line.trim().split_once('='));
+        let filters = options.filter(|(name, value)| {
+            ["compaction_filter", "compaction_filter_factory"].contains(name)
+                && !["", "nullptr"].contains(value)
+        });
+        filters.map(|(_, value)| unescape(value)).collect()
+    }
+
     /// The value of an option of a column family, still escaped.
     pub(crate) fn of_family(&self, family: &str, name: &str) -> Option<&str> {
         self.get(&format!("CFOptions \"{family}\""), name)

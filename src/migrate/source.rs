@@ -54,6 +54,7 @@ pub struct Source {
     engine: Engine,
     pub(crate) keyspaces: Vec<SourceKeyspace>,
     notes: Vec<String>,
+    filters: Vec<String>,
     log_records: u64,
     pub(crate) last_seqno: u64,
     /// See [`Replay::cut_logs`].
@@ -174,6 +175,12 @@ impl Source {
         Ok(Source { lock: Some(SharedLock(lock.into())), ..source })
     }
 
+    /// The names of the compaction filters that RocksDB last ran with, such as that of `DBWithTTL`. An import
+    /// runs none of them.
+    pub fn compaction_filters(&self) -> &[String] {
+        &self.filters
+    }
+
     fn of_manifest(
         dir: &Directory,
         (manifest, manifest_path): (&Manifest, &Path),
@@ -258,6 +265,7 @@ impl Source {
             engine,
             keyspaces,
             notes,
+            filters: theirs.compaction_filters(),
             log_records: replay.records,
             last_seqno,
             cut_logs: replay.cut_logs,

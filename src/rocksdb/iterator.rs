@@ -3,7 +3,7 @@
 
 use crate::family::Family;
 use crate::indexed_batch::IndexedBatch;
-use crate::options::ReadOptions;
+use crate::options::{Bounds, ReadOptions};
 use crate::status::{Result, Status};
 use crate::{lock, ttl};
 use esker::{Cursor, Slice};
@@ -22,6 +22,7 @@ pub struct Iter {
     rules: Option<Box<Rules>>,
     family: Arc<Family>,
     options: ReadOptions,
+    bounds: Bounds,
 }
 
 /// The state of an iterator with own writes, a prefix, stamps or a tail.
@@ -29,8 +30,7 @@ pub struct Iter {
 struct Rules {
     writes: Option<Arc<Mutex<IndexedBatch>>>,
     /// The bounds for the keys of the writes.
-    lower_bound: Option<Slice>,
-    upper_bound: Option<Slice>,
+    bounds: Bounds,
     /// The nearest key of the writes that is not passed yet.
     own_key: Option<Slice>,
     /// The value of that key, while the iterator stands on it.
@@ -53,6 +53,7 @@ impl Iter {
             rules,
             family: family.clone(),
             options: options.clone(),
+            bounds: Bounds::of(&options.lower_bound, &options.upper_bound),
         };
         iter.failed = iter.open().err();
         iter
@@ -68,7 +69,7 @@ impl Iter {
     ) -> Iter {
         self.is_valid = false;
         let rules = self.rules.get_or_insert_default();
-        (rules.lower_bound, rules.upper_bound) = (options.lower_bound.clone(), options.upper_bound.clone());
+        rules.bounds = Bounds::of(&options.lower_bound, &options.upper_bound);
         if rules.writes.replace(writes).is_some() || family != self.family.id() {
             self.fail(Status::refused("a batch above an iterator of another batch or column family"));
         }
@@ -84,14 +85,7 @@ impl Iter {
             ));
         }
         self.rules.iter_mut().for_each(|rules| rules.seqno = self.family.db.seqno());
-        self.cursor = Some(match (&options.lower_bound, &options.upper_bound) {
-            (None, None) => self.family.keyspace.cursor_with(&*options.checked()?),
-            (lower, upper) => {
-                let bounds =
-                    (lower.as_ref().map_or(Unbounded, Included), upper.as_ref().map_or(Unbounded, Excluded));
-                self.family.keyspace.cursor_within(bounds, &*options.checked()?)
-            }
-        }?);
+        self.cursor = Some(self.family.keyspace.cursor_within(self.bounds.range(), &*options.checked()?)?);
         Ok(())
     }
 
@@ -148,6 +142,12 @@ impl Iter {
     pub fn seek(&mut self, target: Option<&[u8]>, forward: bool) {
         let Some(cursor) = &mut self.cursor else { return };
         self.failed = None;
+        if self.bounds.update() {
+            match self.family.keyspace.cursor_beside(cursor, self.bounds.range()) {
+                Ok(bounded) => *cursor = bounded,
+                Err(error) => return self.fail(self.family.failure(error)),
+            }
+        }
         let moved = match self.rules {
             None => seek(cursor, target, forward).map_err(|error| self.family.failure(error)),
             Some(_) => self.seek_by_rules(target, forward),
@@ -188,8 +188,11 @@ impl Iter {
 
     #[inline(never)]
     fn seek_by_rules(&mut self, target: Option<&[u8]>, forward: bool) -> Result<bool> {
+        if let Some(rules) = &mut self.rules {
+            rules.bounds.update();
+        }
         self.place(target.map_or(Unbounded, Included), forward)?;
-        let bound = if forward { &self.options.lower_bound } else { &self.options.upper_bound }.clone();
+        let bound = self.bounds.start(forward).cloned();
         let is_valid = self.settle()?;
         let prefix = match &self.family.prefix {
             Some(extractor) if self.options.prefix_same_as_start && is_valid => extractor
@@ -230,7 +233,7 @@ impl Iter {
             if forward { cursor.next() } else { cursor.prev() }.map_err(failure)?;
         }
         // A target beyond a bound counts as that bound.
-        let bound = if forward { &rules.lower_bound } else { &rules.upper_bound }.as_deref();
+        let bound = rules.bounds.start(forward).map(|bound| &**bound);
         let from = match bound.filter(|bound| target.is_none_or(|target| (target < *bound) == forward)) {
             Some(lower) if forward => Included(lower),
             Some(upper) => Excluded(upper),
@@ -247,11 +250,7 @@ impl Iter {
     fn settle(&mut self) -> Result<bool> {
         let (Some(cursor), Some(rules)) = (&mut self.cursor, &mut self.rules) else { return Ok(false) };
         loop {
-            let (lower_bound, upper_bound) = (&rules.lower_bound, &rules.upper_bound);
-            rules.own_key.take_if(|key| {
-                lower_bound.as_ref().is_some_and(|lower| **key < **lower)
-                    || upper_bound.as_ref().is_some_and(|upper| **key >= **upper)
-            });
+            rules.own_key.take_if(|key| !rules.bounds.contains(key));
             let is_nearest = |key: &&Slice| {
                 !cursor.valid() || **key == cursor.key() || (***key < *cursor.key()) == rules.is_forward
             };

@@ -41,7 +41,7 @@ pub use hooks::{Logger, Prefix};
 pub use indexed_batch::IndexedBatch;
 pub use iterator::Iter;
 pub use listeners::{Listener, Notice};
-pub use options::{MemoryEnv, Options, ReadOptions, Treatment, WriteOptions};
+pub use options::{IterBound, MemoryEnv, Options, ReadOptions, Treatment, WriteOptions};
 pub use quota::Quota;
 pub use statistics::{Histogram, Statistics, Ticker, Timed};
 pub use status::{Code, Result, Status};

@@ -89,3 +89,31 @@ fn an_iterator_seeks_its_own_key_after_its_snapshot_was_released() {
         rocksdb_readoptions_destroy(read);
     });
 }
+
+#[test]
+fn an_iterator_follows_its_bound_and_keeps_its_moment() {
+    with_store(|_, db| unsafe {
+        let (read, mut buffers) = (rocksdb_readoptions_create(), *b"bz");
+        let [first, second] = [0, 1].map({
+            let start = buffers.as_mut_ptr();
+            move |at| start.add(at)
+        });
+        rocksdb_readoptions_set_iterate_upper_bound(read, first.cast(), 1);
+        let iter = rocksdb_create_iterator(db, read);
+        let count = || {
+            rocksdb_iter_seek_to_first(iter);
+            std::iter::from_fn(|| (rocksdb_iter_valid(iter) != 0).then(|| rocksdb_iter_next(iter))).count()
+        };
+        put(db, b"c", b"later");
+        assert_eq!(count(), 1);
+        rocksdb_readoptions_set_iterate_upper_bound(read, second.cast(), 1);
+        assert_eq!(count(), 2);
+        second.write(b'a');
+        assert_eq!(count(), 0);
+        // Without its options, it keeps the last bound.
+        rocksdb_readoptions_destroy(read);
+        second.write(b'z');
+        assert_eq!(count(), 0);
+        rocksdb_iter_destroy(iter);
+    });
+}

@@ -46,7 +46,7 @@ impl Backups {
         self.dir.join(format!("{FOLDER}{}", self.base))
     }
 
-    /// The copy of `OPTIONS` for a generation. The engine does not know that file.
+    /// Release 0.1.4 kept the file `OPTIONS` here, outside of its generation.
     fn options_of(&self, id: u32) -> PathBuf {
         self.dir.join(format!("esker-options-{id}"))
     }
@@ -82,15 +82,7 @@ impl Backups {
         if flush && store.stats().read_only.is_none() {
             store.db().flush()?;
         }
-        // The options come first, so that a crash leaves no backup without them.
-        let expected = self.ids()?.pop().unwrap_or(0).max(self.base) + 1;
-        let options = store.path().join("OPTIONS");
-        copy_options(&options, &self.options_of(expected))?;
-        let id = self.base + store.db().backup(self.folder())?.generation.number as u32;
-        if id != expected {
-            copy_options(&options, &self.options_of(id))?;
-        }
-        Ok(id)
+        Ok(self.base + store.db().backup(self.folder())?.generation.number as u32)
     }
 
     /// The backups whose files all exist and have their lengths, oldest first.
@@ -178,7 +170,7 @@ impl Backups {
     }
 }
 
-/// Not every store or backup has recorded options.
+/// Only backups of 0.1.4 have such a file.
 fn copy_options(from: &Path, to: &Path) -> esker::Result<()> {
     match fs::read(from) {
         Ok(text) => replace_file(to, &String::from_utf8_lossy(&text)).map_err(io(to, "write")),

@@ -1,5 +1,6 @@
 //! [`ReadOptions`] and [`WriteOptions`]. Programs make new ones for each call, so they are plain and cheap.
 
+use super::IterBound;
 use crate::status::{Code, Result, Status};
 use esker::{Slice, Snapshot};
 use std::borrow::Cow;
@@ -14,9 +15,9 @@ pub struct ReadOptions {
     referred: Option<Weak<Snapshot>>,
     skips_cache: bool,
     /// The first key that an iterator may show.
-    pub lower_bound: Option<Slice>,
+    pub lower_bound: IterBound,
     /// An iterator shows only keys below this.
-    pub upper_bound: Option<Slice>,
+    pub upper_bound: IterBound,
     /// Whether an iterator ends where the [prefix](crate::Prefix) differs from that of its seek. Without an
     /// extractor it goes on.
     pub prefix_same_as_start: bool,

@@ -31,6 +31,9 @@ const LZ4_MARGIN: u64 = 4;
 /// How often RocksDB shows a table to the compaction filter at least, by default.
 const FILTER_PERIOD: u64 = 30 * 24 * 3600;
 
+/// The age at which RocksDB drops a table of a FIFO family, by default.
+const FIFO_TTL: u64 = 30 * 24 * 3600;
+
 /// Whether LZ4 cannot stand in for a codec.
 fn is_strong(codec: Option<u64>) -> bool {
     matches!(codec, Some(ZLIB | BZIP2 | ZSTD))
@@ -50,7 +53,17 @@ impl Options {
         let refused = self.values().filter(move |(name, value)| {
             Treatment::of(name) == Some(Treatment::Refused) && !is_default(value)
         });
-        refused.map(|(name, value)| Status::refused(&format!("the option `{name}={value}`")))
+        let refused = refused.map(|(name, value)| Status::refused(&format!("the option `{name}={value}`")));
+        refused.chain(self.unbounded_fifo())
+    }
+
+    /// The error for a FIFO family that would grow until the disk is full.
+    fn unbounded_fifo(&self) -> Option<Status> {
+        let cause = self.lifts_fifo_limit().filter(|_| self.fifo_ttl().is_none())?;
+        Some(Code::NotSupported.with(format!(
+            "a FIFO family with {cause} has no bound, because Esker cannot tell how much RocksDB keeps within its \
+             size limit; change that, or set `ttl` above 0"
+        )))
     }
 
     /// Whether an iterator with `pin_data` would have to keep all its keys.
@@ -114,14 +127,20 @@ impl Options {
         let own = self.compaction_filter.clone().or(self.compaction_filter_factory.clone());
         // RocksDB then never rewrites a table, so no filter removes anything.
         let only_drops = self.is_fifo() && !self.flag("allow_compaction");
-        if only_drops || (own.is_none() && ttl.unwrap_or(0) == 0) {
+        if only_drops {
             return options;
         }
-        // With leveled compaction, `ttl` only moves data down, and leaves the last level alone.
+        let has_filter = own.is_some() || ttl.unwrap_or(0) > 0;
+        // With leveled compaction, `ttl` leaves the last level alone. So it must not show that to a filter.
         let is_universal = matches!(options.compaction, CompactionStrategy::Tiered { .. });
-        let by_ttl = if is_universal { self.seconds("ttl").unwrap_or(0) } else { 0 };
-        let periods = [self.seconds("periodic_compaction_seconds").unwrap_or(FILTER_PERIOD), by_ttl];
+        let by_ttl = if is_universal || !has_filter { self.seconds("ttl").unwrap_or(0) } else { 0 };
+        let default_period = if has_filter { FILTER_PERIOD } else { 0 };
+        let periods = [self.seconds("periodic_compaction_seconds").unwrap_or(default_period), by_ttl];
         let max_table_age = periods.into_iter().filter(|&seconds| seconds > 0).min().map(Duration::from_secs);
+        // Without a filter, the age only makes deleted data leave the disk. FIFO drops whole tables instead.
+        if !has_filter && (max_table_age.is_none() || self.is_fifo()) {
+            return options;
+        }
         options.filter(Arc::new(Filter { own, ttl, max_table_age }))
     }
 
@@ -142,11 +161,34 @@ impl Options {
         self.number(name).filter(|&seconds| seconds < u64::MAX / 2)
     }
 
+    fn fifo_ttl(&self) -> Option<Duration> {
+        self.seconds("ttl").or(Some(FIFO_TTL)).filter(|&seconds| seconds > 0).map(Duration::from_secs)
+    }
+
+    /// The `ttl` of a FIFO family whose program has set none.
+    pub(crate) fn default_fifo_ttl(&self) -> Option<Duration> {
+        self.fifo_ttl().filter(|_| self.is_fifo() && self.seconds("ttl").is_none())
+    }
+
+    /// These options as their file has them. That shows a later opening that the default `ttl` has applied.
+    pub(crate) fn as_recorded(&self) -> Options {
+        let mut recorded = self.clone();
+        if let Some(ttl) = self.default_fifo_ttl() {
+            recorded.set("ttl", ttl.as_secs());
+        }
+        recorded
+    }
+
+    /// Whether these recorded options have let FIFO drop all that its default `ttl` drops.
+    pub(crate) fn has_applied_fifo_ttl(&self) -> bool {
+        self.is_fifo() && self.seconds("ttl").is_some_and(|ttl| (1..=FIFO_TTL).contains(&ttl))
+    }
+
     fn fifo_tables(&self) -> FifoTables {
         if self.pauses_compaction() {
             return FifoTables::default();
         }
-        let max_age = self.seconds("ttl").filter(|&seconds| seconds > 0).map(Duration::from_secs);
+        let max_age = self.fifo_ttl();
         let buffer = self.number("write_buffer_size").unwrap_or(0);
         if !self.flag("allow_compaction") {
             // RocksDB flushes a key at most once for each write buffer. The engine's memtables are smaller,
@@ -162,7 +204,7 @@ impl Options {
         }
     }
 
-    fn is_fifo(&self) -> bool {
+    pub(crate) fn is_fifo(&self) -> bool {
         self.number("compaction_style") == Some(2)
     }
 
@@ -189,8 +231,8 @@ impl Options {
 
     /// Why a FIFO family gets no size limit: with this, RocksDB may fit any multiple of Esker's pairs into
     /// it.
-    pub(crate) fn lifts_fifo_limit(&self) -> Option<&'static str> {
-        if !self.is_fifo() || self.allows("esker_strict_fifo") {
+    fn lifts_fifo_limit(&self) -> Option<&'static str> {
+        if !self.is_fifo() {
             None
         } else if self.flag("enable_blob_files") && self.number("max_data_files_size").unwrap_or(0) == 0 {
             Some("`enable_blob_files` without `max_data_files_size`")
@@ -292,6 +334,28 @@ mod tests {
             let text = format!("compaction_style=kCompactionStyle{style}; ttl=5");
             let filter = Options::default().with_text(&text).unwrap().keyspace(Some(1)).filter.unwrap();
             assert_eq!(filter.max_table_age(), Some(Duration::from_secs(seconds)));
+        }
+    }
+
+    #[test]
+    fn a_fifo_family_drops_tables_after_thirty_days_by_default() {
+        for (text, seconds) in [("", Some(2_592_000)), ("ttl=0", None), ("ttl=5", Some(5))] {
+            let options =
+                Options::default().with_text(&format!("compaction_style=kCompactionStyleFIFO; {text}"));
+            assert_eq!(options.unwrap().fifo_tables().max_age, seconds.map(Duration::from_secs));
+        }
+    }
+
+    #[test]
+    fn ages_that_the_program_has_set_apply_without_a_filter() {
+        for (text, seconds) in [
+            ("", None),
+            ("ttl=0", None),
+            ("ttl=5", Some(5)),
+            ("ttl=9; periodic_compaction_seconds=7", Some(7)),
+        ] {
+            let filter = Options::default().with_text(text).unwrap().keyspace(None).filter;
+            assert_eq!(filter.and_then(|filter| filter.max_table_age()), seconds.map(Duration::from_secs));
         }
     }
 }

@@ -8,6 +8,7 @@
 //! | [`needs`] | the memory, threads and rate that follow from them |
 //! | [`calls`] | the options of single reads and writes |
 
+mod bounds;
 mod calls;
 mod file;
 mod mapping;
@@ -15,6 +16,8 @@ mod needs;
 mod text;
 mod treatment;
 
+pub(crate) use bounds::Bounds;
+pub use bounds::IterBound;
 pub use calls::{ReadOptions, WriteOptions};
 pub(crate) use file::OptionsFile;
 pub(crate) use needs::Needs;

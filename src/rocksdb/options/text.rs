@@ -65,7 +65,7 @@ const UNSIGNED_LIMITS: [&str; 4] =
 /// The mapped and refused options that are true or false.
 const FLAGS: &str = "allow_2pc allow_compaction allow_mmap_reads allow_mmap_writes atomic_flush create_if_missing \
     create_missing_column_families disable_auto_compactions \
-    disallow_memtable_writes enable_blob_files error_if_exists esker_accept_loss esker_strict_fifo \
+    disallow_memtable_writes enable_blob_files error_if_exists esker_accept_loss \
     esker_take_over no_block_cache use_delta_encoding";
 
 pub(super) fn flag(text: &str) -> Option<bool> {

@@ -43,7 +43,7 @@ const MAPPED: &[&str] = &[
     "bottommost_compression_opts", "compaction_filter", "compaction_filter_factory", "compaction_style",
     "compression", "compression_opts", "compression_per_level", "create_if_missing",
     "create_missing_column_families", "db_write_buffer_size", "disable_auto_compactions",
-    "enable_blob_files", "env", "error_if_exists", "esker_accept_loss", "esker_strict_fifo",
+    "enable_blob_files", "env", "error_if_exists", "esker_accept_loss",
     "esker_take_over", "filter_policy",
     "info_log", "info_log_level", "level0_file_num_compaction_trigger", "max_background_compactions",
     "max_background_flushes", "max_background_jobs", "max_bytes_for_level_multiplier", "max_data_files_size",

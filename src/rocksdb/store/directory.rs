@@ -30,7 +30,7 @@ impl Store {
     }
 
     /// The options that a store was last opened with, and those of each family. They lack the program's own
-    /// objects.
+    /// objects. `NotFound` if the store has no file of options, because defaults could change what it keeps.
     pub fn latest_options(path: &Path) -> Result<(Options, Vec<(String, Options)>)> {
         let names = Store::list_families(path, &Options::default()).map_err(|status| {
             if path.join("CURRENT").exists() { status } else { Code::NotFound.with(status.message) }
@@ -41,10 +41,15 @@ impl Store {
         if file.is_just_taken_over && old_store.exists() {
             file = side_files::read_options(&old_store);
         }
+        if file.families.is_empty() {
+            return Err(Code::NotFound.with(format!("No options files found in {}", path.display())));
+        }
         let recorded = |name: &String| {
-            file.families.iter().find(|(other, _)| other == name).map(|(_, options)| options.clone())
+            let missing =
+                || Code::NotFound.with(format!("{} has no options for the family `{name}`", path.display()));
+            file.families.iter().find(|(other, _)| other == name).cloned().ok_or_else(missing)
         };
-        let families = names.iter().map(|name| (name.clone(), recorded(name).unwrap_or_default())).collect();
+        let families = names.iter().map(recorded).collect::<Result<_>>()?;
         Ok((file.store, families))
     }
 
@@ -65,7 +70,7 @@ impl Store {
         Ok(esker_migrate::remove_store(path)?)
     }
 
-    /// Repairs a store of Esker. An intact one does not change.
+    /// Repairs a store of Esker. An intact one does not change. `Corruption` afterwards if data may be lost.
     pub fn repair(path: &Path, options: &Options) -> Result<()> {
         options.check()?;
         esker_migrate::finish_replacement(path)?;
@@ -75,6 +80,12 @@ impl Store {
         }
         let report = esker::tools::repair(path, Default::default())?;
         side_files::logger(path, options)(side_files::INFO, &format!("repair: {report}"));
+        if report.has_losses && !options.allows("esker_accept_loss") {
+            return Err(Code::Corruption.with(format!(
+                "{} is repaired and opens again, but data may be lost; ESKER_ACCEPT_LOSS=1 accepts that: {report}",
+                path.display()
+            )));
+        }
         Ok(())
     }
 }

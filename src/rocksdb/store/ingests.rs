@@ -51,6 +51,12 @@ impl Store {
         if parts.is_empty() || parts.iter().any(|(_, files, _)| files.is_empty()) {
             return Err(Code::InvalidArgument.with("no table file was given"));
         }
+        if parts.iter().any(|(family, ..)| crate::lock(&family.options).default_fifo_ttl().is_some()) {
+            return Err(Code::NotSupported.with(
+                "the default `ttl` of a FIFO family would delete these files after 30 days, and RocksDB keeps them; set \
+                 `ttl` to 0, or to the age at which they may go",
+            ));
+        }
         if let Some(space) = &self.options.sst_file_manager {
             space.check_space_now()?;
         }

@@ -62,8 +62,9 @@ pub struct Store {
     /// By id.
     families: RwLock<BTreeMap<u32, Arc<Family>>>,
     kept_files: Mutex<Vec<KeptFiles>>,
-    /// How often manual compactions were disabled, and not enabled again.
-    manual_pauses: Mutex<u32>,
+    /// How often manual compactions were disabled, less how often they were enabled. RocksDB too only counts,
+    /// and some programs enable them first.
+    manual_pauses: Mutex<i32>,
     /// `None` unless it writes.
     threads: Mutex<Option<Threads>>,
     shares: Mutex<Vec<Share>>,
@@ -106,7 +107,6 @@ impl Store {
         family.change_options(|_| Ok(()))?;
         self.families.write().unwrap_or_else(PoisonError::into_inner).insert(family.id(), family.clone());
         self.record_options();
-        self.warn_of_lifted_limit(&family);
         Ok(family)
     }
 

@@ -208,6 +208,7 @@ impl Opening<'_> {
             *notes = esker_migrate::take_over(path, &options.source(), builder.clone())?.notes;
         }
         self.check_existence(path.join("CURRENT").exists())?;
+        self.check_default_ttls(&builder)?;
         esker_migrate::remove_old_logs(path, &options.source())?;
         let log = side_files::logger(path, options);
         let listener = move |event: &Event| match event {
@@ -222,6 +223,35 @@ impl Opening<'_> {
             _ => {}
         };
         Ok(builder.listener(Arc::new(listener)).listener(listeners.clone()).open(path)?)
+    }
+
+    /// Releases up to 0.1.4 gave FIFO no `ttl` by default. What they have kept goes only if the program says
+    /// so.
+    fn check_default_ttls(&self, builder: &Builder) -> Result<()> {
+        let recorded = side_files::read_options(self.path).families;
+        for (name, options) in self.families {
+            let Some(ttl) = options.default_fifo_ttl() else { continue };
+            let before = recorded.iter().find(|(other, _)| other == name).map(|(_, options)| options);
+            if before.is_some_and(Options::has_applied_fifo_ttl) || !self.path.join("CURRENT").exists() {
+                continue;
+            }
+            let db = builder.clone().open_reader(self.path)?;
+            let view = match db.keyspace(name) {
+                Err(Error::NoSuchKeyspace { .. }) => continue,
+                keyspace => keyspace?.view()?,
+            };
+            let kept_since = crate::now_seconds().saturating_sub(ttl.as_secs()) * 1000;
+            // RocksDB never drops the tables of another compaction style for their age.
+            let had_other_style = before.is_some_and(|before| !before.is_fifo());
+            if view.tables().iter().any(|table| had_other_style || table.created_millis < kept_since) {
+                return Err(Code::InvalidArgument.with(format!(
+                    "the FIFO family `{name}` has tables that the default `ttl` of 30 days would delete; nothing was \
+                     changed. Set `ttl` to 0 to keep them, or to {} to delete them",
+                    ttl.as_secs()
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn in_memory(&self, env: &MemoryEnv, builder: Builder) -> Result<Db> {

@@ -1,7 +1,6 @@
 //! The files `LOG` and `OPTIONS`. A store works without them, so a failure to write them fails no call.
 
 use super::Store;
-use crate::family::Family;
 use crate::hooks::Logger;
 use crate::lock;
 use crate::options::{Options, OptionsFile, Treatment};
@@ -13,7 +12,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub(super) const INFO: u32 = 1;
-const WARNING: u32 = 2;
 pub(super) const ERROR: u32 = 3;
 
 /// The size of `LOG` at which it becomes `LOG.old`.
@@ -86,7 +84,7 @@ impl Store {
         let families = self
             .families()
             .values()
-            .map(|family| (family.name().to_owned(), lock(&family.options).clone()))
+            .map(|family| (family.name().to_owned(), lock(&family.options).as_recorded()))
             .collect();
         OptionsFile {
             identity: self.identity.clone(),
@@ -141,23 +139,11 @@ impl Store {
             }
         }
         log(INFO, &text);
-        self.families().values().for_each(|family| self.warn_of_lifted_limit(family));
         notes.iter().for_each(|note| log(INFO, &format!("take-over: {note}")));
         self.db
             .recovery()
             .torn
             .iter()
             .for_each(|torn| log(ERROR, &format!("recovery has dropped the torn end of a log: {torn:?}")));
-    }
-
-    /// Such a family may fill the disk.
-    pub(super) fn warn_of_lifted_limit(&self, family: &Family) {
-        let Some(cause) = crate::lock(&family.options).lifts_fifo_limit() else { return };
-        let text = format!(
-            "the FIFO family `{}` has no size limit, because Esker cannot tell how much RocksDB keeps with {cause}; \
-             change that, set `ttl`, or apply the limit all the same with ESKER_STRICT_FIFO=1",
-            family.name()
-        );
-        logger(&self.path, &self.options)(WARNING, &text);
     }
 }

@@ -21,6 +21,8 @@ pub struct Updates {
     ids: BTreeMap<String, u32>,
     /// The newest sequence number when these were read. Later batches may be of other families.
     last: u64,
+    /// Whether batches too large for the log are refused. Otherwise the feed shows one as it shows an ingest.
+    keeps_log: bool,
     current: Result<Option<(u64, Batch)>>,
 }
 
@@ -60,8 +62,15 @@ impl Store {
             }
             _ => None,
         };
-        let mut updates =
-            Updates { old, feed, db: self.db().clone(), ids: ids_of(&self.db), last, current: Ok(None) };
+        let mut updates = Updates {
+            old,
+            feed,
+            db: self.db().clone(),
+            ids: ids_of(&self.db),
+            last,
+            keeps_log: self.keeps_log,
+            current: Ok(None),
+        };
         updates.advance();
         updates.status().map(|()| updates)
     }
@@ -121,6 +130,12 @@ impl Updates {
                     ChangeKind::Delete { key } => batch.add(Write::Delete, family, key, &[]),
                     ChangeKind::DeleteRange { start, end } => {
                         batch.add(Write::DeleteRange, family, start, end)
+                    }
+                    ChangeKind::Ingested if !self.keeps_log => {
+                        return Err(Code::NotFound.with(format!(
+                            "Gap in sequence numbers: the log lacks the ingest or large batch at {seqno}; copy the store \
+                             again, and set `WAL_ttl_seconds`"
+                        )));
                     }
                     _ => {}
                 }

@@ -86,7 +86,7 @@ impl Store {
     /// interface drops it.
     pub fn compact(&self, family: &Family, first: Option<&[u8]>, last: Option<&[u8]>) -> Result<()> {
         self.check_writable()?;
-        let goes_on = || *lock(&self.manual_pauses) == 0;
+        let goes_on = || *lock(&self.manual_pauses) <= 0;
         if goes_on() {
             self.without_fifo_pause(family, || {
                 let compacted = family.keyspace.compact_while(closed(first, last), goes_on);
@@ -220,7 +220,6 @@ impl Store {
             changes.iter().try_for_each(|(name, value)| options.set_checked(name.trim(), value.trim()))
         })?;
         self.record_options();
-        self.warn_of_lifted_limit(family);
         Ok(())
     }
 

@@ -39,7 +39,6 @@ fn other_options_replace_the_fifo_limit() {
         ("max_data_files_size=0", 10..=14),
         ("max_data_files_size=1GB", PAIRS..=PAIRS),
         ("enable_blob_files=true", PAIRS..=PAIRS),
-        ("enable_blob_files=true; esker_strict_fifo=true", 10..=14),
         ("enable_blob_files=true; max_data_files_size=200k", 20..=29),
         ("enable_blob_files=true; max_data_files_size=200k; blob_compression_type=kZSTD", PAIRS..=PAIRS),
     ] {
@@ -51,32 +50,62 @@ fn other_options_replace_the_fifo_limit() {
 }
 
 #[test]
+fn a_fifo_family_without_a_bound_is_refused() {
+    for text in
+        ["enable_blob_files=true; ttl=0", "compression=kZSTD; compression_opts={max_dict_bytes=16384}; ttl=0"]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let options =
+            Options::default().with_text(&format!("create_if_missing=true; {FIFO}; {text}")).unwrap();
+        let refused = Store::open(dir.path(), &options, &[("default", &options)], Access::Write).map(drop);
+        assert!(refused.is_err_and(|status| status.to_string().contains("has no bound")), "{text}");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), &format!("{FIFO}; ttl=0"));
+    assert!(store.set_options(store.default_family(), &[("enable_blob_files", "true")]).is_err());
+    fill(&store);
+    assert!((10..=14).contains(&kept(&store)));
+}
+
+#[test]
+fn a_store_without_a_file_of_options_gets_no_defaults() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path(), FIFO));
+    assert_eq!(Store::latest_options(dir.path()).unwrap().1.len(), 1);
+    std::fs::remove_file(dir.path().join("OPTIONS")).unwrap();
+    assert!(
+        Store::latest_options(dir.path()).is_err_and(|status| status.to_string().starts_with("NotFound"))
+    );
+}
+
+#[test]
+fn enabling_and_then_disabling_manual_compactions_cancel_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), &format!("{FIFO}; disable_auto_compactions=true"));
+    fill(&store);
+    [false, true].into_iter().for_each(|yes| store.pause_manual_compaction(yes));
+    store.compact(store.default_family(), None, None).unwrap();
+    assert!(kept(&store) < PAIRS);
+}
+
+#[test]
 fn fifo_keeps_what_rocksdb_compresses_into_its_limit() {
     // No value has repetitions, but all are equal.
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     let value = Vec::from_iter((0..10 << 10).map(|at| hasher.hash_one(at) as u8));
-    for (text, expected, warns) in [
-        ("", 14..=20, false),
-        ("block_size=64k", PAIRS..=PAIRS, false),
-        ("compression_opts={max_dict_bytes=16384}", PAIRS..=PAIRS, true),
-        ("compression_opts={max_dict_bytes=16384}; esker_strict_fifo=true", 14..=20, false),
-        ("block_size=4M", PAIRS..=PAIRS, false),
-        ("compression_per_level=kNoCompression; block_size=64k", 10..=14, false),
-        ("compression_per_level=kNoCompression; block_size=64k; allow_compaction=true", PAIRS..=PAIRS, false),
-        (
-            "enable_blob_files=true; max_data_files_size=100k; blob_compression_type=kLZ4Compression",
-            14..=20,
-            false,
-        ),
+    for (text, expected) in [
+        ("", 14..=20),
+        ("block_size=64k", PAIRS..=PAIRS),
+        ("compression_opts={max_dict_bytes=16384}; ttl=3600", PAIRS..=PAIRS),
+        ("block_size=4M", PAIRS..=PAIRS),
+        ("compression_per_level=kNoCompression; block_size=64k", 10..=14),
+        ("compression_per_level=kNoCompression; block_size=64k; allow_compaction=true", PAIRS..=PAIRS),
+        ("enable_blob_files=true; max_data_files_size=100k; blob_compression_type=kLZ4Compression", 14..=20),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path(), &format!("{FIFO}; compression=kZSTD; {text}"));
         (0..PAIRS).for_each(|key| put(&store, &[key], &value));
         assert!(expected.contains(&kept(&store)), "{text}: {}", kept(&store));
-        assert_eq!(
-            std::fs::read_to_string(dir.path().join("LOG")).unwrap().contains("has no size limit"),
-            warns
-        );
     }
 }
 
@@ -298,13 +327,34 @@ fn a_backup_of_esker_that_lacks_a_file_pushes_out_no_whole_one() {
 }
 
 #[test]
-fn no_backup_is_made_if_its_options_cannot_be_written() {
+fn a_backup_of_the_engine_has_the_options() {
     let root = tempfile::tempdir().unwrap();
-    let store = open(&root.path().join("store"), FIFO);
-    let backups = Backups::open(&root.path().join("backups")).unwrap();
-    std::fs::create_dir(root.path().join("backups/esker-options-1")).unwrap();
-    assert!(backups.add(&store, false).is_err());
-    assert!(backups.list().is_empty());
+    let [store, backups, restored] = ["store", "backups", "restored"].map(|name| root.path().join(name));
+    drop(open(&store, FIFO));
+    esker::Db::open(&store).unwrap().backup(&backups).unwrap();
+    esker::Backups::open(&backups).unwrap().restore(None, &restored).unwrap();
+    let (_, families) = Store::latest_options(&restored).unwrap();
+    assert_eq!(families[0].1.number("max_table_files_size"), Some(100 << 10));
+}
+
+#[test]
+fn the_default_ttl_deletes_nothing_that_was_kept_without_it() {
+    // Its tables are from long ago.
+    let env = esker::testing::SimEnv::new();
+    let db = esker::Db::builder().env(std::sync::Arc::new(env.clone())).open("old").unwrap();
+    db.put([0], "v").and_then(|()| db.flush()).and_then(|()| db.close()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    for name in esker::Env::read_dir(&env, "old".as_ref()).unwrap() {
+        if let Ok(bytes) = env.read_file(Path::new("old").join(&name)) {
+            std::fs::write(dir.path().join(name), bytes).unwrap();
+        }
+    }
+    let options = Options::default().with_text(FIFO).unwrap();
+    let refused = Store::open(dir.path(), &options, &[("default", &options)], Access::Write).map(drop);
+    assert!(refused.is_err_and(|status| status.to_string().contains("Set `ttl` to 0")));
+    assert_eq!(kept(&open(dir.path(), &format!("{FIFO}; ttl=0"))), 1);
+    assert!(Store::open(dir.path(), &options, &[("default", &options)], Access::Write).is_err());
+    assert_eq!(kept(&open(dir.path(), &format!("{FIFO}; ttl=2592000"))), 0);
 }
 
 #[test]
@@ -357,4 +407,39 @@ fn the_tables_of_a_family_are_gone_when_its_drop_returns() {
         store.drop_family(&family).unwrap();
         assert_eq!(tables(), 0);
     }
+}
+
+#[test]
+fn a_repair_that_has_lost_pairs_fails_unless_that_is_accepted() {
+    for (text, expected) in [("", Err(Code::Corruption)), ("esker_accept_loss=true", Ok(()))] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path(), "");
+        fill(&store);
+        store.flush(store.default_family()).unwrap();
+        drop(store);
+        let options = Options::default().with_text(text).unwrap();
+        Store::repair(dir.path(), &options).unwrap();
+        let mut paths = dir.path().read_dir().unwrap().map(|entry| entry.unwrap().path());
+        let table = paths.find(|path| path.extension().is_some_and(|ending| ending == "sst")).unwrap();
+        std::fs::remove_file(table).unwrap();
+        assert_eq!(Store::repair(dir.path(), &options).map_err(|status| status.code), expected);
+        drop(open(dir.path(), ""));
+    }
+}
+
+#[test]
+fn a_follower_is_told_of_a_batch_that_passed_the_log_by() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "write_buffer_size=1M");
+    put(&store, b"before", b"v");
+    let mut updates = store.updates_since(0).unwrap();
+    let (mut batch, value) = (Batch::with_capacity(0), vec![0; 32 << 20]);
+    for key in [b"a", b"b"] {
+        batch.add(Write::Put, store.default_family().id(), key, &value);
+    }
+    store.write(&WriteOptions::default(), &batch).unwrap();
+    put(&store, b"after", b"v");
+    updates.advance();
+    assert!(updates.current().is_none());
+    assert_eq!(updates.status().map_err(|status| status.code), Err(Code::NotFound));
 }
