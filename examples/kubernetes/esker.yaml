@@ -78,10 +78,10 @@ spec:
             - name: ESKER_ZONE
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
-            # The password, if there is a Secret `esker`.
+            # The pod does not start without the Secret `esker`.
             - name: ESKER_PASSWORD
               valueFrom:
-                secretKeyRef: {name: esker, key: password, optional: true}
+                secretKeyRef: {name: esker, key: password}
           ports:
             - {name: resp, containerPort: 6379}
             - {name: peer, containerPort: 7379}
@@ -189,7 +189,8 @@ spec:
   selector:
     matchLabels: {app: esker}
 ---
-# Nodes trust whoever reaches their peer port. For gRPC clients, add their pods to `from`.
+# Only pods with the label `esker-client: "true"` reach the nodes, and the pods of this file. Nodes trust whoever reaches their peer
+# port. For gRPC clients, add their pods to its `from`.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -199,6 +200,11 @@ spec:
     matchLabels: {app: esker}
   ingress:
     - ports: [{port: resp}, {port: http}]
+      from:
+        - podSelector:
+            matchLabels: {esker-client: "true"}
+        - podSelector:
+            matchExpressions: [{key: app, operator: In, values: [esker, esker-recall]}]
     - ports: [{port: peer}]
       from:
         - podSelector:
@@ -286,6 +292,9 @@ spec:
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            - name: ESKER_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: esker, key: password}
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {memory: 256Mi}

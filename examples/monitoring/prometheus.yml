@@ -5,6 +5,8 @@ global:
 rule_files: [alerts.yml]
 scrape_configs:
   - job_name: esker
+    # If the nodes have passwords, only an unrestricted user gets the names of keyspaces:
+    # basic_auth: {username: default, password_file: esker-password}
     # With TLS:
     # scheme: https
     # tls_config: {ca_file: tls/ca.pem}

@@ -3,6 +3,7 @@
 use crate::addresses::is_local;
 use crate::config::{Config, UserConfig};
 use base64::Engine as _;
+use esker_redis::keyspace::Glob;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -17,6 +18,8 @@ pub(crate) struct User {
     password: Option<String>,
     /// The keyspaces that the user may access. `None` means all.
     keyspaces: Option<Vec<String>>,
+    /// The patterns of the channels that were granted.
+    channels: Option<Vec<String>>,
     pub(crate) read_only: bool,
     /// Whether the user may use scripts.
     pub(crate) scripts: bool,
@@ -28,9 +31,23 @@ impl User {
         self.keyspaces.as_ref().is_none_or(|list| list.iter().any(|name| name == keyspace))
     }
 
-    /// Whether the user may read and write every keyspace.
+    /// Whether the user may hear what is published on this channel, and publish there unless read-only.
+    pub(crate) fn may_use_channel(&self, name: &[u8]) -> bool {
+        self.is_unrestricted() || self.granted().any(|pattern| Glob::new(pattern).matches(name))
+    }
+
+    /// Whether the user may subscribe to a pattern. As in Redis, it must have been granted in that spelling.
+    pub(crate) fn may_use_pattern(&self, pattern: &[u8]) -> bool {
+        self.is_unrestricted() || self.granted().any(|granted| granted == pattern || granted == b"*")
+    }
+
+    fn granted(&self) -> impl Iterator<Item = &[u8]> {
+        self.channels.iter().flatten().map(String::as_bytes)
+    }
+
+    /// Whether the user may read and write every keyspace and channel.
     pub(crate) fn is_unrestricted(&self) -> bool {
-        !self.read_only && self.keyspaces.is_none()
+        !self.read_only && self.keyspaces.is_none() && self.channels.is_none()
     }
 }
 
@@ -63,6 +80,7 @@ impl Accounts {
                 name: DEFAULT_USER.to_owned(),
                 password: config.password.clone(),
                 keyspaces: None,
+                channels: None,
                 read_only: false,
                 scripts: true,
             });
@@ -162,6 +180,7 @@ fn named(user: &UserConfig) -> User {
         name: user.name.clone(),
         password: Some(user.password.clone()),
         keyspaces: user.keyspaces.clone(),
+        channels: user.channels.clone(),
         read_only: user.read_only,
         scripts: user.scripts,
     }
@@ -240,13 +259,13 @@ mod tests {
 
     #[test]
     fn users_and_passwords_decide_who_may_connect() {
-        let open = Access::new(&Config::default());
+        let open = Access::new(&Config { protected_mode: false, ..Config::default() });
         assert_eq!(open.unauthenticated_user().map(|u| u.name.clone()), Some("default".to_owned()));
         assert!(open.authenticate(b"default", b"anything").is_some());
 
         let (near, far) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([192, 0, 2, 1]));
         assert!(!open.refuses(far));
-        let protected = Config { protected_mode: true, ..Config::default() };
+        let protected = Config::default();
         let access = Access::new(&protected);
         assert!(access.refuses(far) && !access.refuses(near));
         let access = Access::new(&Config { password: Some("p".to_owned()), ..protected });
@@ -261,6 +280,7 @@ mod tests {
             name: "reader".to_owned(),
             password: "r".to_owned(),
             keyspaces: Some(vec!["a".to_owned()]),
+            channels: None,
             read_only: true,
             scripts: true,
         };

@@ -128,7 +128,7 @@ pub(crate) fn severity_name(severity: Severity) -> &'static str {
 /// The problems of this server that its node does not know.
 fn own_problems(server: &Server) -> Vec<Problem> {
     let mut problems: Vec<Problem> = server.node.tls().map_or_else(Vec::new, |tls| tls.problems());
-    let restore = unfinished_restore(&server.config.data);
+    let restore = unfinished_restore(&server.db);
     problems.extend(restore.map(|text| Problem::new("restore_unfinished", Severity::NotReady, text)));
     let stats = server.db.stats();
     if let Some(why) = why_no_writes(&stats) {
@@ -165,9 +165,6 @@ fn own_problems(server: &Server) -> Vec<Problem> {
     }
     problems.extend(stats.backup.iter().flat_map(backup_problems));
     problems.extend(stopped_commands(server));
-    for text in server.config.unclear_options() {
-        problems.push(Problem::new("option_unclear", Severity::Warning, text));
-    }
     problems
 }
 

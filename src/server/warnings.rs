@@ -9,19 +9,8 @@ use crate::tls::Port;
 /// `/status`.
 pub(crate) fn warnings(config: &Config, addresses: &Addresses) -> Vec<String> {
     let mut warnings = config.unknown_variables.clone();
-    if config.is_cache() {
-        let what = "`maxmemory` makes this server a cache: its pairs are only in memory and are lost when it stops, and no backup has \
-                    them; remove the option to keep them";
-        warnings.push(what.to_owned());
-    } else if config.maxmemory_policy != esker::Eviction::None {
+    if !config.is_cache() && config.maxmemory_policy != esker::Eviction::None {
         warnings.push("`maxmemory-policy` has no effect without `maxmemory`: nothing is evicted".to_owned());
-    }
-    if config.empty_password {
-        let what = "`password` is empty, which means no password; set one, or remove the option";
-        warnings.push(what.to_owned());
-    }
-    for user in config.users.iter().filter(|user| user.password.is_empty()) {
-        warnings.push(format!("the password of the user `{}` is empty: give the user one", user.name));
     }
     if config.tls_optional.contains(&Port::Peer) {
         warnings.push(format!(
@@ -55,21 +44,15 @@ mod tests {
 
     #[test]
     fn warnings_name_the_open_address() {
-        let open = Config::default();
+        let open = Config { protected_mode: false, ..Config::default() };
         for local in ["127.0.0.1:1", "127.8.8.8:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
             assert_eq!(text(local, &open), "", "{local}");
         }
         let sentence = text("0.0.0.0:6379", &open);
         assert!(sentence.contains("reaches 0.0.0.0:6379 may read and change everything"), "{sentence}");
-        let protected = Config { protected_mode: true, ..Config::default() };
+        let protected = Config::default();
         assert!(text("[::]:6379", &protected).contains("refuses clients of other machines at [::]:6379"));
         let guarded = Config { password: Some("p".to_owned()), ..Config::default() };
         assert_eq!(text("0.0.0.0:6379", &guarded), "");
-    }
-
-    #[test]
-    fn an_empty_password_is_named() {
-        let empty = Config { empty_password: true, ..Config::default() };
-        assert!(text("127.0.0.1:1", &empty).contains("`password` is empty"));
     }
 }

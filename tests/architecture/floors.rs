@@ -267,7 +267,7 @@ const FLOORS: &[(&str, &str)] = &[
          options reads reports resources upkeep writes < indexed_batches listeners older refused table_files transactions < ckb oxigraph rust_rocksdb surrealdb < library sys",
     ),
     ("src/rocksdb/backup", "info < of_rocksdb"),
-    ("src/rocksdb/options", "calls treatment < text < file mapping needs"),
+    ("src/rocksdb/options", "bounds treatment < calls text < file mapping needs"),
     ("src/rocksdb/store", "properties side_files updates writes < directory retention upkeep < ingests open"),
     ("src/rocksdb/transaction", "locking_store"),
     ("src/migrate/files", "batch_record edit log < batch manifest"),
@@ -277,7 +277,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/s3",
-        "failure policy < answer progress settings < connection transport < client < multipart < bucket",
+        "failure policy < answer progress settings < connection tls transport < client < multipart < bucket",
     ),
     ("src/tools", "pairs size < bench"),
     (
@@ -285,7 +285,7 @@ const FLOORS: &[(&str, &str)] = &[
         "choice presence process store < latency record < shape < dataset < worker < runner < workload < report < \
          session",
     ),
-    ("src/tools/pairs", "column_names jsonl < escape < plain_text < read tsv"),
+    ("src/tools/pairs", "column_names jsonl repeats < escape < plain_text < tsv < read"),
     (
         "src/tools/pairs/read",
         "backslashes encoding input < fields file_type objects rows < trial < header < columns form < table",
@@ -299,14 +299,14 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/backup", "checkpoints place protocol replay < mark < target < writing"),
     (
         "src/server/cli/cluster",
-        "at document table < login plan status < adopt drain join keyspace operator remote repair < backup \
+        "at document table < login < plan status < adopt drain join keyspace operator remote repair < backup \
          < restore",
     ),
     ("src/server/cli/cluster/backup", "owners < description < checkpoints earlier"),
     ("src/server/cli/cluster/restore", "joined members source < pairs < collections < contents < upload"),
     (
         "src/server/config",
-        "keyspaces memory notifications value < maxmemory retention < options < reference suggest < sources",
+        "keyspaces memory notifications value < maxmemory < options < reference suggest < sources",
     ),
     ("src/server/demo", "client narrator processes < embedded load < scenario"),
     (
@@ -328,7 +328,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/resp", "parse < fuzz pipeline < connection < listener"),
     (
         "src/server/http",
-        "idle_timeout < client machine port recent < call console < adopt checkpoint exposition node_state permission < backup drain \
+        "idle_timeout < client machine port recent < call console < adopt checkpoint node_state permission < exposition < backup drain \
          key keyspace opening operator repair restore status < forget plan < routes",
     ),
     (

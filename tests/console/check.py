@@ -5,6 +5,7 @@ import os
 import random
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -62,7 +63,7 @@ def load(node):
     threading.Thread(target=work, args=[Client(node.port)], daemon=True).start()
 
 
-def visit(node, **options):
+def visit(node, needs_password=False, **options):
     """Opens the address that the node has printed."""
     wait_for("the address", lambda: "console  " in node.log.read_text())
     address = re.search(r"^console  (\S+)", node.log.read_text(), re.MULTILINE)[1]
@@ -73,7 +74,7 @@ def visit(node, **options):
     page.on("request", lambda it: it.method == "GET" and it.url.startswith(address) or faults.append(f"{it.method} {it.url}"))
     policy = page.goto(address).headers["content-security-policy"]
     assert "default-src 'none'" in policy and "unsafe" not in policy, policy
-    expect(page.locator("#identity")).to_contain_text(node.peer)
+    expect(page.locator("body")).to_contain_text("needs a password" if needs_password else f"node {node.peer}")
     return page
 
 
@@ -119,7 +120,7 @@ def three():
     expect(state_of(page, victim)).to_have_text("down")
     expect(page.locator("#cluster")).to_contain_text("May I stop a node? No")
     problem = next(it for it in json.loads(get(first, "/status"))["problems"] if it["kind"] == "node_down")
-    expect(page.locator("#cluster")).to_contain_text(problem["text"].replace("`", ""))
+    expect(page.locator("#cluster")).to_contain_text(problem["text"].split("`")[0])
     expect(page.locator("#cluster tr", has_text=victim.peer).locator("td").nth(4)).to_have_text(re.compile("^[1-9]"))
     photograph(page, "three-down")
     victim.start()
@@ -178,31 +179,93 @@ def secured():
     client("AUTH", "secret")
     client("HSET", b"user \xff", "name", "Ada Lovelace", "note", HOSTILE_VALUE)
     # The browser does not know the test's authority.
-    page = visit(node, ignore_https_errors=True)
+    page = visit(node, needs_password=True, ignore_https_errors=True)
     assert page.url.startswith("https:")
-    expect(page.locator("#cluster td").first).to_have_text("<b>z</b>")
-    answer, keys = page.locator("#answer"), page.keyboard
+    expect(page.locator("body")).not_to_contain_text(re.compile(f"other|{node.peer}"))
+    answer, alert, keys = page.locator("#answer"), page.get_by_role("alert"), page.keyboard
 
     def tab(times, then=""):
         for _ in range(times):
             keys.press("Tab")
         keys.type(then)
 
-    tab(4)
+    tab(4, "ada")
+    tab(1, "pä:s\n")
+    expect(alert).to_contain_text("is wrong")
+    keys.type("s\n")
+    expect(alert).to_contain_text("is restricted")
+    expect(page.locator("[name=keyspace] option")).to_have_text(["default"])
+    tab(3, "user \\xff\n")
+    expect(answer).to_contain_text("The key has no value")
+    tab(2, " \n")
+    expect(answer.locator(".value bdi")).to_have_text(["name", "Ada Lovelace", "note", HOSTILE_VALUE])
+
+    page.fill("[name=user]", "")
+    page.fill("[name=password]", "secret")
+    keys.press("Enter")
+    expect(page.locator("#cluster td").first).to_have_text("<b>z</b>")
+    expect(page.locator("#login")).to_be_hidden()
+    page.focus("#cluster a")
     for _ in range(2):
         page.wait_for_event("response")
     expect(page.locator("#cluster a")).to_be_focused()
-    tab(2, "user \\xff\n")
-    expect(answer).to_contain_text("needs a user and a password")
-    tab(1, "ada")
-    tab(1, "pä:s\n")
-    expect(answer).to_contain_text("is wrong")
-    keys.type("s\n")
-    expect(answer).to_contain_text("The key has no value")
-    tab(2, " \n")
-    expect(answer.locator("bdi")).to_have_text(["name", "Ada Lovelace", "note", HOSTILE_VALUE])
     photograph(page, "one")
-    expect(look_up(page, "any", "other")).to_contain_text("ada may not read the keyspace other")
+    expect(look_up(page, "any", "other")).to_contain_text("The key has no value")
+
+
+def mishaps():
+    """What the page says before the first write, and while nodes are down or paused."""
+    flags = [*SMALL, "--databases", "default,other"]
+    first = Node(*flags)
+    nodes = [first, Node("--join", first.peer, *flags), Node("--join", first.peer, *flags)]
+    page = visit(first)
+    expect(page.locator("#cluster .state")).to_have_text(["alive"] * 3)
+    expect(look_up(page, "k").locator("li")).to_have_count(3)
+    expect(page.locator(".disk")).to_contain_text(re.compile("free of .*tables of the store"))
+    wait_for("a write", lambda: first.answers("SET", "k", "v"))
+    client = Client(first.port)
+    answers_are_exact(page, client)
+
+    nodes[2].kill()
+    expect(state_of(page, nodes[2])).to_have_text("down")
+    expect(page.locator("#cluster tr", has_text=nodes[2].peer)).not_to_contain_text("leads changes")
+    for command in page.locator("#cluster code", has_text="esker cluster ").all_inner_texts():
+        assert command.endswith(f" --at http://{first.http}"), command
+    expect(page.locator("#cluster code", has_text=" --at ").first).to_be_visible()
+
+    page.set_viewport_size({"width": 1280, "height": 400})
+    page.goto(page.url + "#key")
+    page.reload()
+    expect(page.locator("#key form")).to_be_in_viewport()
+    expect(look_up(page, "k").locator("li")).to_have_count(3)
+    a_paused_node_is_noticed(page, first)
+
+
+def answers_are_exact(page, client):
+    answer = look_up(page, "k")
+    page.select_option("[name=keyspace]", "other")
+    expect(answer.locator("h3")).to_contain_text(re.compile(r"in default at \d"))
+    client("MSET", "long", "日" * 10_000, "bytes", b"\x00\xff", "text", "\\x00\\xff")
+    expect(look_up(page, "long").locator(".value")).to_have_text("日" * (16_384 // 3))
+    expect(look_up(page, "bytes").locator(".value")).to_have_text("\\x00\\xff")
+    expect(look_up(page, "text").locator(".value")).to_have_text("\\x5cx00\\x5cxff")
+
+
+def a_paused_node_is_noticed(page, node):
+    def set_hidden(is_hidden):
+        page.evaluate(f"""Object.defineProperty(document, 'hidden', {{value: {json.dumps(is_hidden)}, configurable: true}});
+            document.dispatchEvent(new Event('visibilitychange'))""")
+
+    set_hidden(True)
+    page.wait_for_timeout(7000)
+    node.child.send_signal(signal.SIGSTOP)
+    set_hidden(False)
+    expect(page.locator("#cluster")).to_have_css("filter", "grayscale(1)", timeout=1000)
+    expect(page.locator("#answer ul")).to_have_css("filter", "grayscale(1)", timeout=1000)
+    expect(look_up(page, "k")).to_contain_text("the node does not answer", timeout=10_000)
+    expect(page.get_by_role("alert")).to_contain_text(re.compile(r"what it said \d.* ago"))
+    node.child.send_signal(signal.SIGCONT)
+    expect(page.locator("#cluster")).to_have_css("filter", "none")
 
 
 def stalls():
@@ -210,7 +273,7 @@ def stalls():
     node = Node("--memory-budget", "8MiB", "--durability", "buffered", *configured("keyspaces.default = {format = 'block', compression = 'zstd:22'}"))
     servers.Process("load", ["redis-benchmark", "-p", node.port, *"-t set -d 2000 -r 1000000 -n 1000000 -P 16 -c 8".split()])
     page = visit(node)
-    expect(page.locator(".tree", has_text="default.bodies")).to_contain_text(re.compile("stallswithin [1-9]"))
+    expect(page.locator(".tree", has_text="default.bodies")).to_contain_text(re.compile("stallsfor up to [1-9]"))
     expect(page.locator("#node .note")).to_contain_text(re.compile("Writes stall.*(memtable|L0|compaction)"))
     photograph(page, "stalls")
 
@@ -249,7 +312,7 @@ def cost():
     assert len(answers) > 20 and opened - closed < 1
 
 
-PARTS = {part.__name__: part for part in (rules, three, secured, stalls, twelve, cost)}
+PARTS = {part.__name__: part for part in (rules, three, secured, mishaps, stalls, twelve, cost)}
 if unknown := set(sys.argv[1:]) - set(PARTS):
     sys.exit(f"there is no part {unknown.pop()}, only {', '.join(PARTS)}")
 expect.set_options(timeout=90_000)

@@ -1,5 +1,6 @@
 """What an operator does with examples/kubernetes, by the commands of docs/server/kubernetes.md, while a client reads and writes."""
 
+import base64
 import contextlib
 import json
 import pathlib
@@ -9,6 +10,7 @@ import ssl
 import sys
 import threading
 import time
+import urllib.request
 
 from control_plane import NAMESPACE, ControlPlane, fetch, run, until
 from kubelet import Kubelet, background
@@ -40,7 +42,9 @@ def redis(pod, *commands):
 
 
 def status(pod):
-    return json.load(fetch(f"{'https' if tls else 'http'}://{pod.address}:8379/status", ssl._create_unverified_context()))
+    login = {"Authorization": "Basic " + base64.b64encode(f"default:{PASSWORD}".encode()).decode()}
+    request = urllib.request.Request(f"{'https' if tls else 'http'}://{pod.address}:8379/status", headers=login)
+    return json.load(fetch(request, ssl._create_unverified_context()))
 
 
 @contextlib.contextmanager

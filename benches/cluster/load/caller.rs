@@ -4,7 +4,7 @@ use crate::Failure;
 use bytes::Bytes;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
-#[allow(missing_docs, clippy::all, unreachable_pub, reason = "generated")]
+#[allow(missing_docs, clippy::all, unreachable_pub, dead_code, reason = "generated")]
 mod esker {
     include!("../../../src/server/proto/esker.v1.rs");
 }
@@ -15,7 +15,6 @@ mod etcd {
 }
 
 use esker::esker_client::EskerClient;
-use esker::{get_answer, write_answer};
 use etcd::kv_client::KvClient;
 
 /// The system and protocol.
@@ -63,11 +62,7 @@ impl Caller {
         match self {
             Caller::Esker(client) => {
                 let request = esker::PutRequest { key, value, ..Default::default() };
-                let answer = client.put(request).await.map_err(|status| status.to_string())?;
-                match answer.into_inner().outcome {
-                    Some(write_answer::Outcome::Acknowledged(_)) => Ok(()),
-                    other => Err(format!("{other:?}")),
-                }
+                client.put(request).await.map(drop).map_err(|status| status.to_string())
             }
             Caller::Etcd(client) => {
                 let request = etcd::PutRequest { key, value };
@@ -82,11 +77,7 @@ impl Caller {
         match self {
             Caller::Esker(client) => {
                 let request = esker::GetRequest { key, ..Default::default() };
-                let answer = client.get(request).await.map_err(|status| status.to_string())?;
-                match answer.into_inner().outcome {
-                    Some(get_answer::Outcome::Found(_)) => Ok(()),
-                    other => Err(format!("{other:?}")),
-                }
+                client.get(request).await.map(drop).map_err(|status| status.to_string())
             }
             Caller::Etcd(client) => {
                 let request = etcd::RangeRequest { key };

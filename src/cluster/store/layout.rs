@@ -14,6 +14,8 @@ pub const REPLICATED_KIND: &str = "replicated";
 pub const INTERNAL_KIND: &str = "internal";
 
 pub(crate) const NODE: &str = "esker.node";
+/// The key in [`NODE`] of what the node keeps of its cluster.
+pub(crate) const CLUSTER_KEY: &str = "cluster";
 pub(crate) const HINTS: &str = "esker.hints";
 pub(crate) const HEADS: &str = ".heads";
 pub(crate) const BODIES: &str = ".bodies";

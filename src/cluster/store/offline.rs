@@ -53,6 +53,15 @@ impl Offline {
         self.is_node
     }
 
+    /// What the node has kept of its cluster. `formation::kept` reads it.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub fn cluster_state_bytes(&self) -> Result<Option<esker::Slice>, OpenError> {
+        let Some(node) = existing(&self.db, layout::NODE)? else { return Ok(None) };
+        Ok(node.get(layout::CLUSTER_KEY)?)
+    }
+
     /// The replicated keyspaces, by number.
     pub fn keyspaces(&self) -> impl Iterator<Item = &KeyspaceDefinition> {
         self.keyspaces.iter().map(|keyspace| &keyspace.definition)

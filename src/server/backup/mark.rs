@@ -1,5 +1,5 @@
-//! [`Mark`]: the file `RESTORING`, which every member has in its data directory while a restore is
-//! unfinished.
+//! [`Mark`]: what every member has in its store while a restore is unfinished. So every copy of that store
+//! has it too. It is the only value in a keyspace of its own:
 //!
 //! ```text
 //!   BACKUP into CLUSTER      identifies the backup, and the cluster that takes it
@@ -7,21 +7,25 @@
 //!   through HOST:PORT        the node that takes the pairs; absent on that node itself
 //! ```
 //!
-//! Only the node that takes the pairs lets a restore continue, and it is the first to remove its mark. So a
-//! mark that another member has failed to remove never lets a restore write into a cluster that clients use.
+//! No pair is written before half of the members have the mark. While they do, all members refuse clients,
+//! and the restore continues through any of them. It also does through the node that has taken its pairs,
+//! whose mark goes last. So a mark that a member has failed to remove never lets a restore write into a
+//! cluster that clients use.
 
 use super::protocol::Announcement;
 use crate::events::RestorePart;
 use crate::server::Server;
 use crate::tasks::HTTP_THREADS;
-use esker::{Env as _, LocalEnv};
-use std::fs;
-use std::io;
-use std::path::Path;
+use esker::{Db, Durability, Env as _, Error, KeyspaceOptions, LocalEnv, WriteOptions};
+use std::{fs, io};
 
-const FILE: &str = "RESTORING";
+const KEYSPACE: &str = "esker.restore";
+const KEY: &str = "mark";
 
-/// The content of the file.
+/// Releases up to 0.1.4 kept the same text in this file of the data directory.
+const OLD_FILE: &str = "RESTORING";
+
+/// See the head of this file.
 #[derive(Debug)]
 pub(crate) struct Mark {
     restore: String,
@@ -29,15 +33,14 @@ pub(crate) struct Mark {
     through: Option<String>,
 }
 
-/// If the node with the data directory `data` holds an unfinished restore, returns a sentence that names the
-/// backup and says what to do. Otherwise costs one system call.
-pub(crate) fn unfinished_restore(data: &Path) -> Option<String> {
-    let Mark { restore, description, through } = Mark::read(data)?;
+/// If the store of a node holds an unfinished restore, returns a sentence that names the backup and says what
+/// to do.
+pub(crate) fn unfinished_restore(db: &Db) -> Option<String> {
+    let Mark { restore, description, .. } = Mark::read(db)?;
     let backup = description.unwrap_or_else(|| format!("the backup {restore}"));
-    let through = through.map_or_else(|| "this node".to_owned(), |address| format!("--at {address}"));
     Some(format!(
         "a restore of {backup} has not finished, so keys may be missing; if it does not run any more, repeat `esker cluster \
-         restore` with {through}, or keep the keys as they are with `esker cluster restore --abandon`"
+         restore`, or keep the keys as they are with `esker cluster restore --abandon`"
     ))
 }
 
@@ -53,12 +56,12 @@ impl Mark {
         }
     }
 
-    /// A file that cannot be read still counts as a mark.
-    fn read(data: &Path) -> Option<Mark> {
-        let path = data.join(FILE);
-        let text = match path.exists().then(|| fs::read_to_string(&path))? {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
-            text => text.unwrap_or_default(),
+    /// A mark that cannot be read still counts.
+    fn read(db: &Db) -> Option<Mark> {
+        let text = match db.keyspace(KEYSPACE).and_then(|keyspace| keyspace.get(KEY)) {
+            Ok(Some(text)) => String::from_utf8_lossy(&text).into_owned(),
+            Ok(None) | Err(Error::NoSuchKeyspace { .. }) => old_file(db)?,
+            Err(_) => String::new(),
         };
         let field = |word| text.lines().skip(1).find_map(|line| line.strip_prefix(word)).map(str::to_owned);
         let restore = text.lines().next().unwrap_or("unknown").to_owned();
@@ -67,8 +70,12 @@ impl Mark {
 
     /// Whether this node has begun to take the pairs of the same restore.
     pub(super) fn is_continued(&self, server: &Server) -> bool {
-        Mark::read(&server.config.data)
-            .is_some_and(|found| found.restore == self.restore && found.through.is_none())
+        Mark::read(&server.db).is_some_and(|found| found.restore == self.restore && found.through.is_none())
+    }
+
+    /// Whether this node has the mark of the same restore, in either form.
+    pub(super) fn is_set(&self, server: &Server) -> bool {
+        Mark::read(&server.db).is_some_and(|found| found.restore == self.restore)
     }
 
     /// Writes the mark durably. A crash leaves the old mark or the new one.
@@ -76,30 +83,30 @@ impl Mark {
         let mut text = format!("{}\n", self.restore);
         text.extend(self.description.iter().map(|description| format!("backup {description}\n")));
         text.extend(self.through.iter().map(|address| format!("through {address}\n")));
-        change(server, "write", |path| {
-            let temporary = path.with_extension("new");
-            let file = LocalEnv.create(&temporary)?;
-            file.append(text.as_bytes())?;
-            file.sync()?;
-            LocalEnv.rename(&temporary, path)
-        })
-        .await
+        change(server, "write", |db| write(db, &text)).await
+    }
+
+    /// Moves the mark of an earlier release into the store.
+    pub(crate) fn migrate(db: &Db) -> Result<(), String> {
+        let Some(text) = old_file(db) else { return Ok(()) };
+        let failed = |why: String| format!("cannot move the file {OLD_FILE} into the store: {why}");
+        write(db, &text).map_err(|error| failed(error.to_string()))?;
+        let removed = fs::remove_file(db.path().join(OLD_FILE)).and_then(|()| LocalEnv.sync_dir(db.path()));
+        removed.map_err(|error| failed(error.to_string()))
     }
 
     /// Removes the mark durably, if there is one: the restore is complete or abandoned.
     pub(crate) async fn clear(server: &Server) -> Result<(), String> {
-        change(server, "remove", |path| match fs::remove_file(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
+        change(server, "remove", |db| match db.keyspace(KEYSPACE) {
+            Err(Error::NoSuchKeyspace { .. }) => Ok(()),
+            _ => db.drop_keyspace(KEYSPACE),
         })
-        .await?;
-        server.events.end_of_restore().await;
-        Ok(())
+        .await
     }
 
     /// Makes this node act on its mark. If it takes the pairs, so do the members that have no mark.
     pub(crate) fn announce(server: &Server) {
-        server.events.set_restore(match Mark::read(&server.config.data) {
+        server.events.set_restore(match Mark::read(&server.db) {
             None => RestorePart::Nothing,
             Some(Mark { through: Some(_), .. }) => RestorePart::WasTold,
             Some(_) => RestorePart::TakesPairs,
@@ -107,14 +114,28 @@ impl Mark {
     }
 }
 
+fn old_file(db: &Db) -> Option<String> {
+    let path = db.path().join(OLD_FILE);
+    match path.exists().then(|| fs::read_to_string(&path))? {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        text => Some(text.unwrap_or_default()),
+    }
+}
+
+fn write(db: &Db, text: &str) -> esker::Result<()> {
+    db.keyspace_or_create(KEYSPACE, KeyspaceOptions::new())?.put_with(
+        KEY,
+        text,
+        WriteOptions::new(Durability::Synced),
+    )
+}
+
 async fn change(
     server: &Server,
     action: &str,
-    work: impl FnOnce(&Path) -> io::Result<()>,
+    work: impl FnOnce(&Db) -> esker::Result<()>,
 ) -> Result<(), String> {
-    let data = &server.config.data;
-    let path = data.join(FILE);
-    let changed = HTTP_THREADS.run(|| work(&path).and_then(|()| LocalEnv.sync_dir(data))).await;
+    let changed = HTTP_THREADS.run(|| work(&server.db)).await;
     Mark::announce(server);
-    changed.map_err(|error| format!("the node cannot {action} {}: {error}", path.display()))
+    changed.map_err(|error| format!("the node cannot {action} the mark of the restore: {error}"))
 }

@@ -35,8 +35,13 @@ pub(super) fn keyspace(server: &Server, name: &str) -> ReplicatedKeyspace {
     ReplicatedKeyspace::new(server.node.clone(), name, Durability::Synced, server.config.request_timeout)
 }
 
-/// Begins a restore. Returns whether it continues one that was interrupted.
-pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<bool, String> {
+/// Begins a restore. Returns whether it continues one that was interrupted. It `is_marked` if at least half
+/// of the members have its mark.
+pub(crate) async fn begin(
+    server: &Server,
+    announced: &Announcement,
+    is_marked: bool,
+) -> Result<bool, String> {
     if server.config.is_cache() {
         return Err("`maxmemory` makes this server a cache, which takes no backup; restore into a server without that option".into());
     }
@@ -46,16 +51,19 @@ pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<b
         return Ok(true);
     }
     // All members must be up. The first write assigns the keys to nodes, and may remove a member that is
-    // down.
+    // down. And a member that has taken the pairs so far must hear that this one takes them now.
     if let Some(absent) = status.members.iter().find(|member| member.liveness != Liveness::Alive) {
         return Err(format!(
-            "all nodes must be up, and {} at {} is not: start it",
+            "all nodes must be up, and {} at {} is not: start or replace it",
             absent.id, absent.peer_address
         ));
     }
+    if is_marked {
+        return mark.set(server).await.map(|()| true);
+    }
     for name in &announced.keyspaces {
         if has_keys(server, name).await? {
-            let also = unfinished_restore(&server.config.data).map(|state| format!(". Also, {state}"));
+            let also = unfinished_restore(&server.db).map(|state| format!(". Also, {state}"));
             return Err(format!(
                 "the cluster is not empty: `{name}` has keys. Give a node of a new or emptied cluster with --at{}",
                 also.unwrap_or_default()
@@ -69,6 +77,11 @@ pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<b
 pub(crate) async fn follow(server: &Server, announced: &Announcement, through: &str) -> Result<(), String> {
     let cluster = server.node.cluster_state().ok_or(NO_CLUSTER)?.cluster;
     Mark::new(announced, cluster, Some(through)).set(server).await
+}
+
+/// Whether this node has the mark of the announced restore.
+pub(crate) fn is_marked(server: &Server, announced: &Announcement) -> bool {
+    server.node.cluster_state().is_some_and(|state| Mark::new(announced, state.cluster, None).is_set(server))
 }
 
 async fn has_keys(server: &Server, name: &str) -> Result<bool, String> {

@@ -121,15 +121,15 @@ impl Backup {
     }
 
     fn create(&self, Create { location, server, keep, backups }: &Create) -> RunResult {
-        if let Some(why) = unfinished_restore(&location.db) {
-            return Err(Failure::new(why));
-        }
         let bar = progress::bytes("backing up", None);
         let backups = place_showing(backups, &bar)?;
         let report = {
             let borrowed = server.borrow(location)?;
             let source = borrowed.as_ref().map_or(location, |borrowed| &borrowed.location);
             let db = open_for_copying(source)?;
+            if let Some(why) = unfinished_restore(&db) {
+                return Err(Failure::new(why));
+            }
             db.backup_for(&location.db, backups.clone())?
         };
         let kept = Kept::after(backups, &report.generation, *keep)?;

@@ -15,8 +15,8 @@ use std::path::PathBuf;
 
 /// Write the pairs of a store as a new store of LevelDB or RocksDB. Keyspaces become column families.
 ///
-/// If the other engine cannot hold something, such as expiry times, that is named and nothing is written
-/// without --accept-loss.
+/// If the other engine cannot hold something, such as expiry times or encryption, that is named and nothing
+/// is written without --accept-loss.
 #[derive(Args)]
 pub(crate) struct Export {
     /// The engine.
@@ -72,6 +72,7 @@ impl Export {
         export.keep_operands(&db)?;
         for name in if self.keyspace.is_empty() { keyspaces_of_users(&db)? } else { self.keyspace.clone() } {
             let source = PairSource::of(&db, &name)?;
+            losses.extend(source.why_partial(&db)?);
             if source.is_stored_as_read() {
                 export.add(&db, &[name])?;
                 continue;
@@ -84,6 +85,9 @@ impl Export {
             export.add(&sorted.db, &[name])?;
         }
         losses.extend(export.losses()?);
+        if db.stats().encryption.is_some() {
+            losses.push("the store is encrypted, and the export is not".to_owned());
+        }
         spinner.finish_and_clear();
         if !losses.is_empty() && !self.accept_loss {
             return Err(Failure::new(format!(
@@ -138,9 +142,6 @@ impl Sorted {
             expiring += u64::from(expires_at.is_some());
             siblings += u64::from(last.as_ref() == Some(&key));
             last = Some(key);
-        }
-        if matches!(source, PairSource::Replicated(..)) && last.is_some() {
-            say(&format!("note: `{name}` is replicated, and the export has what this node holds of it"));
         }
         let losses = [
             (expiring > 0).then(|| {

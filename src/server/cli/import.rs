@@ -32,7 +32,7 @@ pub(crate) struct Import {
     #[arg(long, value_name = "DIR", value_hint = ValueHint::AnyPath)]
     wal_dir: Option<PathBuf>,
     /// If a log is damaged or missing, drop the logged writes from there on. A power loss can leave such a
-    /// log.
+    /// log. Also import a store that has had a compaction filter.
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]
@@ -48,6 +48,12 @@ impl Import {
         (options.engine, options.log_dir) = (self.from.map(Into::into), self.wal_dir.clone());
         options.accept_loss = self.accept_loss;
         let source = open_other(&self.source, &options)?;
+        if let Some(filter) = source.compaction_filters().first().filter(|_| !self.accept_loss) {
+            return Err(format!(
+                "the store has had the compaction filter `{filter}`, which an import does not run: what it would \
+                 remove, such as expired pairs, stays for good; pass --accept-loss"
+            ).into());
+        }
         let mode = if self.attach { Mode::Attach } else { Mode::Rewrite };
         let report = progress::counting("importing", |progress| {
             source.import(&self.location.db, mode, self.layout.builder(&self.location), progress)

@@ -7,8 +7,25 @@ use esker::encryption::MasterKey;
 use esker::{Builder, Db, RepairOptions};
 use std::ffi::OsStr;
 
-/// Names the key of `esker serve`. Other commands do not take it, because they may work on any store.
+/// Names the key of every command that is given no `--key-file`.
 pub(super) const KEY_VARIABLE: &str = "ESKER_KEY_FILE";
+
+/// Fails if the environment has no [`KEY_VARIABLE`], but a variable that was probably meant as it. To pass
+/// over that one would give a plain store.
+pub(super) fn refuse_misspelt_variable(names: &[String]) -> Result<(), String> {
+    let is_misspelt = |name: &&String| {
+        let name = name.to_ascii_uppercase();
+        let Some(rest) = name.strip_prefix("ESKER_") else { return false };
+        let is_about_other_keys = rest.contains("TLS") || rest.contains("KEYSPACE");
+        (rest.contains("KEY") || rest.contains("ENCRYPT")) && !is_about_other_keys
+    };
+    match names.iter().find(is_misspelt) {
+        Some(name) if !names.iter().any(|name| name == KEY_VARIABLE) => Err(format!(
+            "the environment variable {name} has no effect; name the file of a key by {KEY_VARIABLE}, or unset it"
+        )),
+        _ => Ok(()),
+    }
+}
 
 /// The keys.
 #[derive(Args, Clone)]
@@ -16,6 +33,8 @@ pub(crate) struct KeyFiles {
     /// The key of an encrypted store: 32 random bytes, raw or in hexadecimal. If this is repeated, any of the
     /// keys may fit.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, value_parser = KeyInFile)]
+    // Somebody may have put the key itself into the variable.
+    #[arg(env = KEY_VARIABLE, hide_env_values = true)]
     key_file: Vec<MasterKey>,
     /// Also take a store that is not wholly encrypted. Its plain files are not authenticated, and stay plain
     /// in a copy.
@@ -53,6 +72,11 @@ impl KeyFiles {
     /// The same keys, which also open a store that is not wholly encrypted.
     pub(crate) fn with_plain_files(&self) -> KeyFiles {
         KeyFiles { encrypt_existing: true, ..self.clone() }
+    }
+
+    /// Whether the user has said that a store may have plain files, although a key is given.
+    pub(crate) fn accepts_plain_files(&self) -> bool {
+        self.encrypt_existing
     }
 
     /// The options of a repair with that key.

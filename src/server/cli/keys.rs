@@ -13,8 +13,8 @@ use esker::stats::EncryptionStats;
 
 /// Encrypt an existing store with the key in --key-file. After an interruption, run the same command again.
 ///
-/// Exit status 1 if a subscription still needs a part of the old log. Checkpoints, backups and the folder
-/// `lost` stay as they are.
+/// Exit status 1 if a subscription still needs a part of the old log. The store's folders `lost` and
+/// `checkpoints` must be moved away first. Earlier checkpoints and backups stay as they are.
 #[derive(Args)]
 #[command(mut_arg("key_file", |key| key.required(true)))]
 pub(crate) struct Encrypt {
@@ -27,8 +27,23 @@ pub(crate) struct Encrypt {
 
 impl Encrypt {
     pub(crate) fn run(&self) -> RunResult {
+        self.refuse_plain_folders()?;
         let builder = self.location.keys.with_plain_files().builder().create_if_missing(false);
         retire(Layout::default().open_by(builder, &self.location)?, self.json)
+    }
+
+    /// Repairs and nodes put copies of data into folders that the store does not manage.
+    fn refuse_plain_folders(&self) -> Result<(), Failure> {
+        for name in ["lost", "checkpoints"] {
+            let folder = self.location.db.join(name);
+            if folder.read_dir().is_ok_and(|mut files| files.next().is_some()) {
+                return Err(Failure::new(format!(
+                    "the files in {} would stay plain; remove them or move them away, and run this command again",
+                    folder.display()
+                )));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -111,6 +111,15 @@ fn ports_agree() {
 }
 
 #[test]
+fn the_example_is_closed() {
+    let variables = container()["env"].as_array().unwrap().clone();
+    let password = variables.iter().find(|variable| variable["name"] == "ESKER_PASSWORD").unwrap();
+    assert_eq!(password["valueFrom"]["secretKeyRef"], json!({ "name": "esker", "key": "password" }));
+    let rules = object("NetworkPolicy", "esker")["spec"]["ingress"].as_array().unwrap().clone();
+    assert!(rules.iter().all(|rule| rule["from"].as_array().is_some_and(|from| !from.is_empty())));
+}
+
+#[test]
 fn all_objects_mean_the_same_pods() {
     let labels = set()["spec"]["template"]["metadata"]["labels"].clone();
     let mut selectors = vec![

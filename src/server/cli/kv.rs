@@ -149,11 +149,14 @@ pub(crate) struct DeleteRange {
     /// Delete the keys with the prefix P, instead of those from FROM to TO.
     #[arg(long, value_name = "P", allow_hyphen_values = true, conflicts_with_all = ["from", "to"])]
     prefix: Option<Text>,
+    /// Delete all keys of the keyspace.
+    #[arg(long, conflicts_with_all = ["prefix", "from", "to"])]
+    all: bool,
     /// The first key, with the escapes `\t \n \r \\ \xNN`.
-    #[arg(allow_negative_numbers = true, required_unless_present = "prefix")]
+    #[arg(allow_negative_numbers = true, required_unless_present_any = ["prefix", "all"])]
     from: Option<Text>,
     /// The key to stop before.
-    #[arg(allow_negative_numbers = true, required_unless_present = "prefix")]
+    #[arg(allow_negative_numbers = true, required_unless_present_any = ["prefix", "all"])]
     to: Option<Text>,
 }
 
@@ -172,11 +175,24 @@ impl DeleteRange {
     /// The first key, and the end.
     fn bounds(&self) -> Result<(Vec<u8>, Bound<Vec<u8>>), Failure> {
         let bytes = |text: &Option<Text>| text.as_ref().map(Text::bytes).transpose();
+        if self.all {
+            return Ok((Vec::new(), Bound::Unbounded));
+        }
+        // An empty argument is how a shell gives a variable that it lacks.
         if let Some(prefix) = bytes(&self.prefix)? {
+            if prefix.is_empty() {
+                return Err(Failure::new("--prefix is empty; to delete all keys, pass --all instead"));
+            }
             let end = after_prefix(&prefix).map_or(Bound::Unbounded, Bound::Excluded);
             return Ok((prefix, end));
         }
         let (from, to) = (bytes(&self.from)?.unwrap_or_default(), bytes(&self.to)?.unwrap_or_default());
+        if from.is_empty() {
+            return Err(Failure::new(r"FROM is empty; to delete from the first key on, pass '\x00'"));
+        }
+        if to.is_empty() {
+            return Err(Failure::new("TO is empty; give the key to stop before"));
+        }
         if from > to {
             return Err(Failure::new(format!(
                 "FROM `{}` comes after TO `{}`; exchange them",

@@ -12,9 +12,11 @@ use super::store::{DurabilityChoice, KeyspaceName, Layout, Location};
 use clap::Args;
 use esker::{Commit, Db, Keyspace, MAX_KEY_LEN, MAX_VALUE_LEN, WriteBatch, WriteOptions};
 use esker_cluster::ring::Token;
+use esker_redis::value::time_of;
 use esker_tools::pairs::read::{
     Charset, Choices, FormName, Quoting, Reader, Reading, Unreadable, parse_charset, parse_separator,
 };
+use esker_tools::pairs::repeats::Repeats;
 use serde_json::json;
 use std::fs::File;
 use std::io::{self, Read, Seek as _, Write};
@@ -31,7 +33,7 @@ use std::time::Instant;
 ///
 /// tsv: one pair per line. The first tab separates key and value. The value may be empty. `\t \n \r \\ \xNN`
 /// are escapes. jsonl: one object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes
-/// that are not UTF-8.
+/// that are not UTF-8. Both keep the expiry times that `scan` has written.
 #[derive(Args)]
 pub(crate) struct Load {
     #[command(flatten)]
@@ -81,7 +83,7 @@ pub(crate) struct Load {
     /// Skip invalid lines, count them, and continue.
     #[arg(long)]
     skip_bad: bool,
-    /// At the end, print a JSON object with `pairs`, `bytes`, `skipped`, `seconds` and `files`.
+    /// At the end, print a JSON object with `pairs`, `bytes`, `skipped`, `replaced`, `seconds` and `files`.
     #[arg(long)]
     json: bool,
     /// The files, or - for standard input.
@@ -96,7 +98,7 @@ const BATCH_BYTES: usize = 256 << 10;
 /// The most files that the summary lists.
 const MAX_FILES_SAID: usize = 20;
 /// The most bytes that a pair takes in a batch in addition to its key and value.
-const PAIR_OVERHEAD: usize = 32;
+const PAIR_OVERHEAD: usize = 48;
 /// The most batches in the queue between the thread that reads and the thread that waits for the writes.
 const BATCHES_IN_FLIGHT: usize = 64;
 
@@ -108,6 +110,7 @@ struct Loaded {
     skipped: u64,
     first_skipped: Option<String>,
     files: Vec<ReadFile>,
+    repeats: Repeats,
 }
 
 /// How a file was read, and how many pairs it had.
@@ -161,7 +164,7 @@ impl Load {
         read?;
         bar.finish_and_clear();
         db.close()?;
-        self.report(&loaded, began.elapsed().as_secs_f64())
+        self.report(loaded, began.elapsed().as_secs_f64())
     }
 
     fn choices(&self) -> Choices {
@@ -180,11 +183,8 @@ impl Load {
         }
     }
 
-    fn report(
-        &self,
-        Loaded { pairs, bytes, skipped, first_skipped, files }: &Loaded,
-        seconds: f64,
-    ) -> RunResult {
+    fn report(&self, loaded: Loaded, seconds: f64) -> RunResult {
+        let Loaded { pairs, bytes, skipped, first_skipped, files, mut repeats } = loaded;
         if let Some(first) = first_skipped {
             say(&format!("skipped {skipped} malformed lines, the first is {first}"));
         }
@@ -197,6 +197,13 @@ impl Load {
                 format!(" from {} files", files.len())
             }
         };
+        let replaced = repeats.count();
+        let description = if replaced == 0 {
+            description
+        } else {
+            let about = if repeats.is_exact() { "" } else { "about " };
+            format!("{description}; {about}{replaced} of them replaced an earlier one with the same key")
+        };
         say_plainly(&format!("loaded {pairs} pairs, {bytes} bytes in {seconds:.3} s{description}"));
         if !self.json {
             return Ok(Outcome::Done);
@@ -206,8 +213,14 @@ impl Load {
             json!({ "file": file.name, "pairs": file.pairs, "read": read })
         };
         let files: Vec<_> = files.iter().map(as_object).collect();
-        let all =
-            json!({ "pairs": pairs, "bytes": bytes, "skipped": skipped, "seconds": seconds, "files": files });
+        let all = json!({
+            "pairs": pairs,
+            "bytes": bytes,
+            "skipped": skipped,
+            "replaced": replaced,
+            "seconds": seconds,
+            "files": files,
+        });
         finish_with(all.to_string())
     }
 }
@@ -293,7 +306,7 @@ impl Loader<'_> {
         while is_more {
             while let Some(found) = reader.next(&mut key, &mut value) {
                 match found.map_err(|e| e.to_string()).and_then(|()| check_size(&key, &value)) {
-                    Ok(()) => self.add(&key, &value)?,
+                    Ok(()) => self.add(&key, &value, reader.expires_at())?,
                     Err(what) => self.malformed(path, reader.line(), &what)?,
                 }
             }
@@ -307,11 +320,15 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
+    fn add(&mut self, key: &[u8], value: &[u8], expires_at: Option<u64>) -> Result<(), Failure> {
         if self.batch.byte_len() + key.len() + value.len() + PAIR_OVERHEAD > self.batch_bytes {
             self.submit()?;
         }
-        self.keyspace.put_to(&mut self.batch, key, value);
+        match expires_at {
+            Some(millis) => self.keyspace.put_expiring_to(&mut self.batch, key, value, time_of(millis)),
+            None => self.keyspace.put_to(&mut self.batch, key, value),
+        };
+        self.loaded.repeats.add(key);
         self.loaded.pairs += 1;
         self.loaded.bytes += (key.len() + value.len()) as u64;
         if self.batch.len() >= BATCH_PAIRS {

@@ -85,6 +85,13 @@ enum Command {
 
 impl Command {
     fn run(&self) -> RunResult {
+        let variables = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+        key_files::refuse_misspelt_variable(&Vec::from_iter(variables))?;
+        // Certificates are public, and their keys get a mode of their own.
+        #[cfg(unix)]
+        if !matches!(self, Command::Certificates(_)) {
+            keep_new_files_private();
+        }
         match self {
             Command::Demo(c) => c.run(),
             Command::Serve(c) => c.run(),
@@ -113,6 +120,13 @@ impl Command {
             Command::Bench(c) => c.run(),
         }
     }
+}
+
+/// Gives other users no access to what this process creates, even in a directory that is open to them.
+#[cfg(unix)]
+fn keep_new_files_private() {
+    use rustix::fs::Mode;
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }
 
 /// Runs the command line of this process.

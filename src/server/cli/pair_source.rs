@@ -51,6 +51,17 @@ impl PairSource {
         Ok(PairSource::Plain(plain?, ExpiryLookup::of(db, name)?))
     }
 
+    /// Says why a copy of this keyspace may lack keys: `db` is half restored, or holds one member's share.
+    pub(super) fn why_partial(&self, db: &Db) -> SourceResult<Option<String>> {
+        let PairSource::Replicated(offline, name) = self else { return Ok(None) };
+        let kept =
+            offline.cluster_state_bytes()?.and_then(|bytes| esker_cluster::formation::kept(&bytes).ok());
+        let share = kept.filter(|(state, _)| state.members.len() > 1).map(|_| {
+            format!("this member of a cluster has only its share of `{name}`, which may be outdated")
+        });
+        Ok(crate::backup::unfinished_restore(db).or(share))
+    }
+
     /// Whether the engine's keyspace of this name has these very pairs and expiry times.
     pub(super) fn is_stored_as_read(&self) -> bool {
         matches!(self, PairSource::Plain(_, expiries) if !expiries.has_old())

@@ -18,8 +18,8 @@ use std::time::SystemTime;
 ///
 /// By default the store gets all that the backups have, also the writes of a continuous backup after its last
 /// generation. An encrypted store needs its key only for such writes, but a key that is given is checked
-/// first. If the backups have rival histories, the command names them. If the store may lack something, it
-/// warns on standard error.
+/// first. If the backups have rival histories, the command names them. If they lack, or may lack, writes
+/// that were asked for, it restores nothing without --accept-loss.
 #[derive(Args)]
 pub(crate) struct Restore {
     /// The directory of the store.
@@ -33,7 +33,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "N", conflicts_with_all = ["generation", "node"])]
     history: Option<u64>,
     /// Leave out the writes after this time, such as `2027-01-31 14:05:00 UTC`, `2027-01-31T15:05:00+01:00`,
-    /// `15m ago` or `now`.
+    /// `15min ago` or `now`.
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with_all = ["until_seqno", "node"])]
     until: Option<SystemTime>,
     /// Leave out the writes after this sequence number.
@@ -44,6 +44,9 @@ pub(crate) struct Restore {
     node: Option<String>,
     #[command(flatten)]
     keys: KeyFiles,
+    /// Restore the nearest state although the backups lack, or may lack, writes that were asked for.
+    #[arg(long)]
+    accept_loss: bool,
     /// Print a JSON object that describes the generation, with `restored_seqno`, `restored_millis` and
     /// `warnings`.
     #[arg(long)]
@@ -80,6 +83,11 @@ impl Restore {
         if let Some(key) = self.keys.key()
             && !backups.check_key(self.generation, self.node.as_deref(), &key)?
         {
+            if !self.keys.accepts_plain_files() {
+                let what =
+                    "the generation is not encrypted; restore it without a key, and then run `esker encrypt`";
+                return Err(Error::WrongKey { path: self.backups.clone(), what: what.to_owned() });
+            }
             warnings.push(RestoreWarning::NotEncrypted);
         }
         let generation = match &self.node {
@@ -91,15 +99,18 @@ impl Restore {
 
     pub(crate) fn run(&self) -> RunResult {
         let bar = progress::bytes("restoring", None);
-        let backups = open_showing(&self.backups, &bar)?;
+        let backups = open_showing(&self.backups, &bar)?.accept_loss(self.accept_loss);
         let restored = self.restore(&backups);
         bar.finish_and_clear();
         if let Err(Error::Invalid { option: "history", .. }) = restored {
             let choices = choices(&backups.histories()?);
             return Err(Failure::new(format!("the backups have rival histories; choose one:{choices}")));
         }
+        if let Err(Error::Invalid { option: "accept_loss", what }) = restored {
+            return Err(Failure::new(what));
+        }
         let Done { generation, seqno, millis, warnings } = restored.map_err(plain)?;
-        warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+        warnings.iter().for_each(|warning| say(&format!("note: {warning}")));
         if self.json {
             let mut json = described(&generation);
             json["restored_seqno"] = seqno.into();

@@ -1,9 +1,9 @@
 //! `esker scan`: prints the pairs of a range, in a format that `esker load` reads.
 
 use super::failure::{Failure, Outcome, RunResult};
-use super::output::{Output, say};
+use super::output::Output;
 use super::pair_source::{Pair, PairSource};
-use super::store::{KeyspaceName, Location, Text};
+use super::store::{KeyspaceName, Location, Text, open_any_for_reading};
 use clap::Args;
 use esker::Slice;
 use esker_redis::keyspace::{PageSource, is_page};
@@ -18,8 +18,8 @@ use std::sync::Arc;
 ///
 /// Pairs are sorted by key, or by token if the keyspace is replicated. Each sibling is a pair, and the newest
 /// is last. A list, hash, set, sorted set or stream counts as one pair. `--format text` shows it, and
-/// `--format resp` exports it for any Redis server, both with expiry times. The other formats give its stored
-/// bytes, and leave out expiry times with a warning.
+/// `--format resp` exports it for any Redis server. The other formats give its stored bytes. All formats have
+/// expiry times.
 #[derive(Args)]
 pub(crate) struct Scan {
     #[command(flatten)]
@@ -47,15 +47,21 @@ pub(crate) struct Scan {
     /// The same as `--format jsonl`.
     #[arg(long, conflicts_with = "format")]
     json: bool,
+    /// Write the pairs although a restore has not finished, or as `--format resp` although the store has only
+    /// its share of a cluster's keys.
+    #[arg(long)]
+    accept_loss: bool,
 }
 
 /// A format in which pairs are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, clap::ValueEnum)]
 enum PairFormat {
-    /// Key, tab, value; `\t \n \r \\ \xNN` escape.
+    /// Key, tab, value; `\t \n \r \\ \xNN` escape. If the pair expires, `\@` and the time in milliseconds
+    /// since 1970 follow.
     #[default]
     Tsv,
-    /// One object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8.
+    /// One object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8,
+    /// and `expires_at_millis` if the pair expires.
     #[value(alias = "json", alias = "ndjson")]
     Jsonl,
     /// Commands for `redis-cli --pipe`: `SET` for a string; `DEL`, and `RPUSH`, `HSET` or the like for a
@@ -69,8 +75,17 @@ enum PairFormat {
 }
 
 impl PairFormat {
-    fn keeps_expiries(self) -> bool {
+    fn has_commands(self) -> bool {
         matches!(self, PairFormat::Resp | PairFormat::Text)
+    }
+
+    /// Gives an expiry time to the pair with which `out` ends, unless a command of its own does that.
+    fn add_expiry(self, millis: u64, out: &mut Vec<u8>) {
+        match self {
+            PairFormat::Tsv | PairFormat::FirstUnsorted => tsv::add_expiry(millis, out),
+            PairFormat::Jsonl => jsonl::add_expiry(millis, out),
+            PairFormat::Resp | PairFormat::Text => {}
+        }
     }
 
     /// Appends a command, or a pair as the `SET` that writes it.
@@ -102,9 +117,14 @@ impl PairFormat {
         let key: &[u8] = &pair.key;
         let value: &[u8] = &pair.value;
         let (mut line, mut printed) = (Vec::new(), Ok(()));
+        // The time belongs to the first line, and not to the pages of a collection.
+        let mut expires_at = pair.expires_at;
         let mut print = |words: &[&[u8]]| {
             line.clear();
             self.write(words, &mut line);
+            if let Some(millis) = expires_at.take() {
+                self.add_expiry(millis, &mut line);
+            }
             printed = out.bytes(&line);
             printed.as_ref().map(drop).map_err(|_| ErrorReply::PANICKED)
         };
@@ -115,7 +135,7 @@ impl PairFormat {
             }
             PairFormat::Resp | PairFormat::Text => export.commands(key, value, &mut print),
         };
-        if let Some(millis) = pair.expires_at.filter(|_| self.keeps_expiries()) {
+        if let Some(millis) = pair.expires_at.filter(|_| self.has_commands()) {
             // Redis takes no later time.
             let millis = i64::try_from(millis).unwrap_or(i64::MAX).to_string();
             exported = exported.and_then(|()| print(&[b"PEXPIREAT", key, millis.as_bytes()]));
@@ -169,30 +189,31 @@ impl Scan {
     pub(crate) fn run(&self) -> RunResult {
         let bytes = |text: &Option<Text>| text.as_ref().map(Text::bytes).transpose();
         let range = intersection(bytes(&self.from)?, bytes(&self.to)?, bytes(&self.prefix)?);
-        let source = Arc::new(PairSource::open(&self.location, &self.keyspace)?);
+        let db = open_any_for_reading(&self.location)?.0;
+        let source = Arc::new(PairSource::of(&db, &self.keyspace.keyspace)?);
+        // The other formats show one store, even if that is a share. RESP moves a database to another server.
+        let why_partial = match self.format {
+            PairFormat::Resp => source.why_partial(&db)?,
+            _ => crate::backup::unfinished_restore(&db),
+        };
+        if let Some(why) = why_partial.filter(|_| !self.accept_loss) {
+            return Err(Failure::new(format!("{why}; pass --accept-loss to write what it has")));
+        }
         let Some(range) = range else { return Ok(Outcome::Done) };
         let format = if self.json { PairFormat::Jsonl } else { self.format };
         let is_unsorted = self.reverse || matches!(*source, PairSource::Replicated(..));
         let mut first = (is_unsorted && format == PairFormat::Tsv).then_some(PairFormat::FirstUnsorted);
         let limit = self.limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         let mut out = Output::new();
-        let (export, mut expiring) = (Export::new(source.clone()), 0u64);
+        let export = Export::new(source.clone());
         let pairs = source
             .pairs(range, self.reverse)
             .filter(|pair| !pair.as_ref().is_ok_and(|pair| is_page(&pair.key)));
-        let scanned = pairs.take(limit).try_for_each(|pair| {
-            let pair = pair?;
-            expiring += u64::from(pair.expires_at.is_some());
-            first.take().unwrap_or(format).print(&pair, &export, &mut out)
-        });
+        let scanned = pairs
+            .take(limit)
+            .try_for_each(|pair| first.take().unwrap_or(format).print(&pair?, &export, &mut out));
         // The pairs before any damage are valid, so they are printed.
         out.finish().and(scanned)?;
-        if expiring > 0 && !format.keeps_expiries() {
-            say(&format!(
-                "warning: the output lacks the expiry times of {expiring} of its pairs, so copies of them never expire; \
-                 `--format resp`, `esker backup` and `esker cluster backup` keep the times"
-            ));
-        }
         Ok(Outcome::Done)
     }
 }

@@ -8,8 +8,7 @@ use crate::runtime::{self, ServeError};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, error::Error};
 use std::path::PathBuf;
 
-/// The warning about `--password`. It is not among the warnings in `/status`, because reading those needs no
-/// password.
+/// The warning about `--password`.
 const VISIBLE_PASSWORD: &str = "other users of this machine can see --password in the process list; set `password` in the file \
                                 of --config, or set ESKER_PASSWORD";
 
@@ -101,7 +100,7 @@ impl Serve {
             flags: self.options.clone(),
         };
         let config = sources.load()?;
-        if self.options.iter().any(|(name, value)| name == "password" && !value.is_empty()) {
+        if self.options.iter().any(|(name, _)| name == "password") {
             say(&format!("warning: {VISIBLE_PASSWORD}"));
         }
         // The server runs even if nobody reads its output.

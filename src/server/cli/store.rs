@@ -1,7 +1,7 @@
 //! Options that the subcommands share: the store, the keyspace, and how the store is opened.
 
 use super::failure::Failure;
-use super::key_files::{KEY_VARIABLE, KeyFiles};
+use super::key_files::KeyFiles;
 use super::output::say;
 use crate::database::ExpiryLookup;
 use clap::{Args, ValueEnum};
@@ -90,13 +90,12 @@ impl Layout {
     /// A builder for a new store, all of whose keyspaces get the flags.
     pub(crate) fn builder(&self, location: &Location) -> Builder {
         let options = self.keyspace_options();
-        self.budgeted(creating_builder(location)).keyspace_options_by(move |_| Some(options.clone()))
+        self.budgeted(location.keys.builder()).keyspace_options_by(move |_| Some(options.clone()))
     }
 
     /// Opens a store for writing. `create` says whether a missing store is created.
     fn open_store(&self, location: &Location, create: bool) -> Result<Db, Failure> {
-        let builder = if create { creating_builder(location) } else { location.keys.builder() };
-        self.open_by(builder.create_if_missing(create), location)
+        self.open_by(location.keys.builder().create_if_missing(create), location)
     }
 
     /// Opens a store for writing, with the further options of `builder`.
@@ -145,19 +144,6 @@ impl Layout {
         };
         Ok((db, keyspace))
     }
-}
-
-/// A builder with the keys, for a command that creates the store if it is missing.
-fn creating_builder(Location { db, keys }: &Location) -> Builder {
-    let seems_to_have_key = keys.key().is_none() && std::env::var_os(KEY_VARIABLE).is_some();
-    if seems_to_have_key && !db.join("CURRENT").exists() {
-        say(&format!(
-            "warning: the new store in {} is not encrypted, because only `esker serve` reads \
-             {KEY_VARIABLE}; run `esker encrypt`, and pass --key-file",
-            db.display()
-        ));
-    }
-    keys.builder()
 }
 
 /// Returns an error if a command must not write directly to the keyspace `name`. That is the case if the

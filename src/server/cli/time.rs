@@ -1,6 +1,6 @@
 //! Times as the commands print them, and as people type them.
 
-use crate::config::parse_duration;
+use crate::config::parse_retention;
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time, datetime};
 use std::time::{Duration, SystemTime};
@@ -19,19 +19,19 @@ pub(super) fn utc(millis: u64) -> String {
     }
 }
 
-/// Reads `now`, a time like `15m ago`, milliseconds since 1970, or a date and a time with their zone.
+/// Reads `now`, a time like `15min ago`, milliseconds since 1970, or a date and a time with their zone.
 /// A guess at the zone could restore the very mistake.
 pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
     let wrong = |why: &str| {
-        format!("{why}; write `2027-01-31 14:05:00 UTC`, `2027-01-31T15:05:00+01:00`, `15m ago` or `now`")
+        format!("{why}; write `2027-01-31 14:05:00 UTC`, `2027-01-31T15:05:00+01:00`, `15min ago` or `now`")
     };
     let text = text.trim().to_ascii_uppercase();
     if text == "NOW" {
         return Ok(SystemTime::now());
     }
     if let Some(span) = text.strip_suffix("AGO") {
-        let time = parse_duration(span).ok().and_then(|span| SystemTime::now().checked_sub(span));
-        return time.ok_or_else(|| wrong("this is no span of time"));
+        let time = parse_retention(span).ok().and_then(|span| SystemTime::now().checked_sub(span));
+        return time.ok_or_else(|| wrong("this is no span of time with a clear unit"));
     }
     if let Some(time) = from_millis(&text) {
         return Ok(time);
@@ -117,8 +117,10 @@ mod tests {
             assert_eq!(millis(text), Ok(1_709_251_140_000), "{text}");
         }
         assert_eq!(millis("1970-01-01T00:00:01.25Z"), Ok(1250));
-        assert!(millis("1h 30m ago").unwrap() + 5_400_000 <= millis("now").unwrap());
+        assert!(millis("1h 30min ago").unwrap() + 5_400_000 <= millis("now").unwrap());
         for (text, why) in [
+            ("6m ago", "clear unit"),
+            ("6 ago", "clear unit"),
             ("2024-02-29", "time of day"),
             ("2024-02-29 12:00", "zone is missing"),
             ("2024-02-29 12:00 UTC+1", "no time zone"),

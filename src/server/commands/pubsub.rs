@@ -6,6 +6,20 @@ use crate::events::{Counts, Family, Wanted};
 use crate::keyspaces::STOPPING;
 use esker_redis::{Args, CommandContext, CommandResult, Completion, ErrorReply, Event, Reply};
 
+/// How the channels begin on which the server tells of keys. The rights to keyspaces decide who hears that.
+const OWN_CHANNELS: [&[u8]; 2] = [b"__key", b"__redis__:invalidate"];
+
+const NO_CHANNEL: ErrorReply =
+    ErrorReply::fixed("NOPERM this user has no permissions to access one of the channels used as arguments");
+
+/// Whether the user of the connection has been granted a channel or a pattern.
+fn is_granted(context: &mut CommandContext<'_>, family: Family, name: &[u8]) -> bool {
+    Caller::of(context.host).user.as_ref().is_some_and(|user| match family {
+        Family::Pattern => user.may_use_pattern(name),
+        Family::Plain | Family::Shard => user.may_use_channel(name),
+    })
+}
+
 /// Runs a change of the subscriptions, whose replies are in the mailbox.
 fn change(context: &mut CommandContext<'_>, change: impl FnOnce(&Caller)) -> CommandResult {
     // The events of earlier commands belong to the earlier subscriptions.
@@ -21,6 +35,10 @@ fn change(context: &mut CommandContext<'_>, change: impl FnOnce(&Caller)) -> Com
 }
 
 pub(super) fn subscribe(context: &mut CommandContext<'_>, args: Args<'_>, family: Family) -> CommandResult {
+    let is_own = |name: &[u8]| OWN_CHANNELS.iter().any(|start| name.starts_with(start));
+    if !args.from(1).iter().all(|name| is_own(name) || is_granted(context, family, name)) {
+        return Err(NO_CHANNEL);
+    }
     change(context, |Caller { server, client, .. }| {
         let channels = &mut server.events.state().channels;
         let names = args.from(1).iter().take_while(|_| !client.is_killed());
@@ -41,6 +59,9 @@ pub(super) fn publish(context: &mut CommandContext<'_>, args: Args<'_>, family: 
         return Ok(Completion::RunAgain);
     }
     let (channel, is_sharded) = (args.get(1), family == Family::Shard);
+    if !is_granted(context, family, channel) {
+        return Err(NO_CHANNEL);
+    }
     context
         .reply
         .size(Caller::of(context.host).server.events.state().channels.receivers(channel, is_sharded));
@@ -76,16 +97,18 @@ pub(super) fn pubsub(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
             )));
         }
     };
+    let user = Caller::of(context.host).user.clone();
+    let may_see = move |name: &Vec<u8>| user.as_ref().is_some_and(|user| user.may_use_channel(name));
     let answer = move |counts: Counts, reply: &mut Reply<'_>| match word {
         "NUMPAT" => reply.size(counts.len()),
         "NUMSUB" => {
             reply.array(2 * names.len());
             for name in &names {
                 reply.bulk(name);
-                reply.size(counts.get(name).copied().unwrap_or(0));
+                reply.size(counts.get(name).filter(|_| may_see(name)).copied().unwrap_or(0));
             }
         }
-        _ => reply.bulks(&Vec::from_iter(counts.into_keys())),
+        _ => reply.bulks(&Vec::from_iter(counts.into_keys().filter(&may_see))),
     };
     let server = Caller::of(context.host).server.clone();
     // A transaction or script cannot wait for other nodes.

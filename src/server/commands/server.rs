@@ -135,9 +135,13 @@ fn config_set(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult
 /// Settings of Redis that tools ask for, with the values that apply here.
 fn redis_settings(server: &Server) -> Vec<(&'static str, String)> {
     let config = &server.config;
-    let synced = config.durability == esker::Durability::Synced;
+    let syncs = match config.durability {
+        _ if config.is_cache() => "no",
+        esker::Durability::Synced => "always",
+        _ => "everysec",
+    };
     vec![
-        ("appendfsync", if synced { "always" } else { "everysec" }.to_owned()),
+        ("appendfsync", syncs.to_owned()),
         ("appendonly", if config.is_cache() { "no" } else { "yes" }.to_owned()),
         ("bind", config.listen_resp.rsplit_once(':').map_or("", |(host, _)| host).to_owned()),
         ("maxclients", config.max_clients.to_string()),

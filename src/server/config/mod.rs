@@ -12,7 +12,6 @@ mod notifications;
 mod options;
 #[cfg(test)]
 mod reference;
-mod retention;
 mod sources;
 mod suggest;
 mod value;
@@ -20,10 +19,9 @@ mod value;
 pub(crate) use maxmemory::show_policy;
 pub(crate) use notifications::Classes;
 pub(crate) use options::OPTIONS;
-pub(crate) use retention::Retention;
 pub(crate) use sources::Sources;
 pub(crate) use value::{
-    Siblings, conflicts as parse_conflicts, duration as parse_duration, path, show_conflicts,
+    Siblings, conflicts as parse_conflicts, path, retention as parse_retention, show_conflicts,
 };
 
 use crate::tls::{Port, TlsFiles};
@@ -45,7 +43,7 @@ pub(crate) struct Config {
     /// A directory or the URL of a bucket. Empty if the store has no continuous backup.
     pub(crate) backup_to: PathBuf,
     pub(crate) backup_restore: bool,
-    pub(crate) backup_keep: Retention,
+    pub(crate) backup_keep: Duration,
     pub(crate) listen_resp: String,
     pub(crate) listen_peer: String,
     pub(crate) listen_http: String,
@@ -66,6 +64,8 @@ pub(crate) struct Config {
     /// option `databases` is set.
     pub(crate) more_databases: bool,
     pub(crate) durability: Durability,
+    /// Whether the option `durability` is `none`, by which the user accepts a cache.
+    pub(crate) keeps_nothing: bool,
     pub(crate) memory_budget: u64,
     pub(crate) memory_maps: bool,
     /// In bytes a second, or 0 for no limit.
@@ -91,8 +91,6 @@ pub(crate) struct Config {
     pub(crate) threads: usize,
     pub(crate) log: tracing::Level,
     pub(crate) password: Option<String>,
-    /// Whether `password` is set to an empty text, which means no password.
-    pub(crate) empty_password: bool,
     /// Whether clients on other machines are refused while there is no password.
     pub(crate) protected_mode: bool,
     pub(crate) tls: TlsFiles,
@@ -114,6 +112,8 @@ pub(crate) struct UserConfig {
     pub(crate) password: String,
     /// The keyspaces that the user may access. `None` means all.
     pub(crate) keyspaces: Option<Vec<String>>,
+    /// The patterns of the channels that the user may use. `None` means all, unless the user is restricted.
+    pub(crate) channels: Option<Vec<String>>,
     pub(crate) read_only: bool,
     /// Whether the user may use scripts.
     pub(crate) scripts: bool,
@@ -122,8 +122,11 @@ pub(crate) struct UserConfig {
 impl fmt::Debug for UserConfig {
     /// Omits the password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let UserConfig { name, password: _, keyspaces, read_only, scripts } = self;
-        write!(f, "user {name} (keyspaces {keyspaces:?}, read-only {read_only}, scripts {scripts})")
+        let UserConfig { name, password: _, keyspaces, channels, read_only, scripts } = self;
+        write!(
+            f,
+            "user {name} (keyspaces {keyspaces:?}, channels {channels:?}, read-only {read_only}, scripts {scripts})"
+        )
     }
 }
 
@@ -138,7 +141,7 @@ impl Default for Config {
             key_file: PathBuf::new(),
             backup_to: PathBuf::new(),
             backup_restore: false,
-            backup_keep: Retention::Span(esker::tools::ContinuousOptions::new().keep_for),
+            backup_keep: esker::tools::ContinuousOptions::new().keep_for,
             listen_resp: "127.0.0.1:6379".to_owned(),
             listen_peer: "127.0.0.1:7379".to_owned(),
             listen_http: "127.0.0.1:8379".to_owned(),
@@ -157,6 +160,7 @@ impl Default for Config {
             databases: vec![esker::DEFAULT_KEYSPACE_NAME.to_owned()],
             more_databases: true,
             durability: Durability::Synced,
+            keeps_nothing: false,
             memory_budget: memory::default_budget(),
             memory_maps: true,
             compaction_rate: 0,
@@ -178,8 +182,7 @@ impl Default for Config {
             threads: default_threads(),
             log: tracing::Level::INFO,
             password: None,
-            empty_password: false,
-            protected_mode: false,
+            protected_mode: true,
             tls: TlsFiles::default(),
             tls_optional: Vec::new(),
             users: Vec::new(),
@@ -278,44 +281,37 @@ impl Config {
         self.given.contains(name)
     }
 
-    /// Whether `key-file` is set to nothing, as by a variable that the shell does not have.
-    pub(crate) fn has_empty_key_file(&self) -> bool {
-        self.is_given("key-file") && self.key_file.as_os_str().is_empty()
-    }
-
     pub(crate) fn has_backup(&self) -> bool {
         !self.backup_to.as_os_str().is_empty()
     }
 
-    /// A sentence for each option that leaves the data otherwise protected than it was probably meant to be.
-    pub(crate) fn unclear_options(&self) -> Vec<String> {
-        let mut sentences = Vec::new();
-        if self.has_empty_key_file() {
-            let what = "`key-file` (ESKER_KEY_FILE) is empty, and the store is not encrypted: run `esker \
-                        encrypt` and name the file of the key, or remove the option";
-            sentences.push(what.to_owned());
-        }
-        if self.is_given("backup-to") && !self.has_backup() {
-            let what = "`backup-to` (ESKER_BACKUP_TO) is empty, so no backup is made: name a place, or \
-                        remove the option";
-            sentences.push(what.to_owned());
-        }
-        if let Retention::Unclear(text) = &self.backup_keep {
-            sentences.push(format!(
-                "`backup-keep` is `{text}`, whose unit is not clear, so nothing is pruned: give the unit, as \
-                 in `7d`, `12h` or `30min`"
-            ));
-        }
-        sentences
+    /// What an acknowledged write survives, in the words of the option `durability`.
+    pub(crate) fn durability_name(&self) -> String {
+        value::name_of(&(!self.is_cache()).then_some(self.durability), &value::DURABILITY)
     }
 
     fn check_cache(&self) -> Result<(), String> {
-        let what = match self.is_cache() {
-            true if !self.join.is_empty() => {
-                "is alone; remove `join`, or use `memory-budget` to limit the memory of a node"
+        if !self.is_cache() {
+            if self.keeps_nothing {
+                return Err(
+                    "`durability` is `none`, which makes a cache; give its size by `maxmemory`".to_owned()
+                );
             }
-            true if !self.keyspaces.is_empty() => "takes no options for tables; remove `keyspaces`",
-            _ => return Ok(()),
+            return Ok(());
+        }
+        // With these policies, the user has accepted that any key may go at any time.
+        let may_lose_any_key =
+            matches!(self.maxmemory_policy, Eviction::LeastRecentlyUsed | Eviction::LeastFrequentlyUsed);
+        let expects_durability = self.is_given("durability") || !may_lose_any_key;
+        let what = if !self.join.is_empty() {
+            "is alone; remove `join`, or use `memory-budget` to limit the memory of a node"
+        } else if !self.keyspaces.is_empty() {
+            "takes no options for tables; remove `keyspaces`"
+        } else if expects_durability && !self.keeps_nothing {
+            "loses all its pairs when it stops; set `durability` to `none` if you want that, or else limit \
+             the memory by `memory-budget`"
+        } else {
+            return Ok(());
         };
         Err(format!("`maxmemory` makes the server a cache, which {what}"))
     }

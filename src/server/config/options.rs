@@ -1,7 +1,7 @@
 //! The table of options.
 
 use super::value::{self, InvalidValue};
-use super::{Classes, Config, Retention, maxmemory};
+use super::{Classes, Config, maxmemory};
 
 /// The value of an option, from one of the sources.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,27 +71,27 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         name: "key-file",
         kind: "file",
         what: "Encrypts the store with this key: 32 random bytes, raw or in hexadecimal. Each node may have its own.",
-        set: |c, v| v.text().map(|text| c.key_file = text.into()),
+        set: |c, v| value::filled(v.text()?).map(|text| c.key_file = text.into()),
         show: |c| c.key_file.display().to_string(),
     },
     OptionInfo {
         name: "backup-to",
         kind: "directory",
         what: "Backs up the store of a single node continuously, to a directory or to `s3://BUCKET/PREFIX`.",
-        set: |c, v| v.text().map(|text| c.backup_to = text.into()),
+        set: |c, v| value::filled(v.text()?).map(|text| c.backup_to = text.into()),
         show: |c| c.backup_to.display().to_string(),
     },
     OptionInfo {
         name: "backup-keep",
         kind: "time",
-        what: "How far back that backup can be restored, such as `7d`. If the unit is unclear, as in `7` or `3M`, nothing is pruned.",
-        set: |c, v| Retention::parse(v.text()?).map(|keep| c.backup_keep = keep),
-        show: |c| c.backup_keep.to_string(),
+        what: "How far back that backup can be restored, such as `7d`. It needs a unit, and minutes are `min`.",
+        set: |c, v| value::retention(v.text()?).map(|keep| c.backup_keep = keep),
+        show: |c| value::show_duration(c.backup_keep),
     },
     OptionInfo {
         name: "backup-restore",
         kind: "yes or no",
-        what: "Whether a node without a store first restores the one in `backup-to`, if that has backups.",
+        what: "Whether a node without a store restores the one in `backup-to`, if that has backups. Otherwise it refuses to start.",
         set: |c, v| value::boolean(v.text()?).map(|yes| c.backup_restore = yes),
         show: |c| if c.backup_restore { "yes" } else { "no" }.to_owned(),
     },
@@ -218,10 +218,15 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     },
     OptionInfo {
         name: "durability",
-        kind: "synced or buffered",
-        what: "What an acknowledged write survives: `synced` a power loss, `buffered` a killed process.",
-        set: |c, v| value::choose(v.text()?, &value::DURABILITY).map(|d| c.durability = d),
-        show: |c| value::name_of(&c.durability, &value::DURABILITY),
+        kind: "synced, buffered or none",
+        what: "What an acknowledged write survives: `synced` a power loss, `buffered` a killed process. `none` is for a cache.",
+        set: |c, v| {
+            let durability = value::choose(v.text()?, &value::DURABILITY)?;
+            c.keeps_nothing = durability.is_none();
+            c.durability = durability.unwrap_or(c.durability);
+            Ok(())
+        },
+        show: Config::durability_name,
     },
     OptionInfo {
         name: "memory-budget",
@@ -258,8 +263,8 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     OptionInfo {
         name: "maxmemory",
         kind: "size as in Redis",
-        what: "Unless 0, the server is a cache of this size: it keeps its pairs only in memory, and joins no cluster. `1m` is a million \
-               bytes, `1mb` is 1MiB.",
+        what: "Unless 0, the server is a cache of this size: it keeps its pairs only in memory, and joins no cluster. That needs \
+               `durability = none` or a policy `allkeys-…`. `1m` is a million bytes, `1mb` is 1MiB.",
         set: |c, v| maxmemory::size(v.text()?).map(|n| c.maxmemory = n),
         show: |c| c.maxmemory.to_string(),
     },
@@ -372,19 +377,14 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         name: "password",
         kind: "text",
         what: "The password of the user `default`. Without it and `users`, whoever connects may do everything.",
-        set: |c, v| {
-            let text = v.text()?;
-            c.password = (!text.is_empty()).then(|| text.to_owned());
-            c.empty_password = text.is_empty();
-            Ok(())
-        },
+        set: |c, v| value::filled(v.text()?).map(|text| c.password = Some(text.to_owned())),
         show: |c| c.password.clone().unwrap_or_default(),
     },
     OptionInfo {
         name: "protected-mode",
         kind: "yes or no",
-        what: "Whether clients of other machines are refused while there is neither `password` nor `users`. By HTTP they may still read health, \
-               metrics, status and plans.",
+        what: "Whether clients of other machines are refused while there is neither `password` nor `users`. By HTTP they may still read health \
+               and metrics.",
         set: |c, v| value::boolean(v.text()?).map(|yes| c.protected_mode = yes),
         show: |c| if c.protected_mode { "yes" } else { "no" }.to_owned(),
     },

@@ -24,14 +24,15 @@ const USERS: &str = "\n\
     `HELLO 3 AUTH name password`. If there are users and no option `password`, only they can log in.\n\n\
     If you change `users` or `password` in the file, the server applies it within seconds, also to clients that are connected. A\n\
     file without any password is applied only by a restart.\n\n\
-    A user with `keyspaces` or `read-only = true` is restricted, and can log in only over RESP. gRPC refuses every call of\n\
-    such a user with `PERMISSION_DENIED`, even a read of a listed keyspace. A call without a valid name and password in the\n\
+    A user with `keyspaces`, `channels` or `read-only = true` is restricted. Such a user can log in over RESP, and look up keys in\n\
+    the console. gRPC refuses every call of such a user with `PERMISSION_DENIED`. A call without a valid name and password in the\n\
     header `authorization: Basic …` gets `UNAUTHENTICATED`.\n\n\
     | key | takes | what it is for |\n\
     |---|---|---|\n\
     | `name` | name | The user's name. Required. |\n\
     | `password` | text | The user's password. Required. |\n\
     | `keyspaces` | list of names | The keyspaces that the user may use. Default: all. |\n\
+    | `channels` | list of patterns | The [channels](events.md#publish-and-subscribe) that the user may use, such as `jobs.*`. Default: none if the user is restricted, and otherwise all. |\n\
     | `read-only` | true or false | Whether commands that write are refused. Default: `false`. |\n\
     | `scripts` | true or false | Whether the user may use [scripts](redis.md#scripts). Default: `true`. The server's option `scripts = false` holds for every user. |\n\n\
     ```toml\n\

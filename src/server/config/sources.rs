@@ -1,9 +1,10 @@
 //! The sources of options: a file, the environment, and flags. Later sources override earlier ones.
 
 use super::options::{OPTIONS, OptionInfo, OptionValue};
-use super::suggest::{nearest, nearest_option, plain};
+use super::suggest::{MOST_TYPING_ERRORS, nearest, nearest_option, plain};
 use super::{Config, UserConfig, keyspaces, value};
 use std::path::{Path, PathBuf};
+use strsim::levenshtein;
 
 /// The sources of a server's options. The file can change while the server runs.
 pub(crate) struct Sources {
@@ -18,9 +19,20 @@ impl Sources {
     /// # Errors
     /// Returns a message that describes the first mistake in the options.
     pub(crate) fn load(&self) -> Result<Config, String> {
-        let mut config = Config::default();
+        self.load_onto(Config::default(), |_| true)
+    }
+
+    /// Gives `running` the password and the users that the sources have now. A mistake elsewhere in the file
+    /// must not keep a revoked password valid.
+    pub(crate) fn load_access(&self, running: &Config) -> Result<Config, String> {
+        let without = Config { password: None, users: Vec::new(), ..running.clone() };
+        self.load_onto(without, |name| ["password", "users"].contains(&name))
+    }
+
+    /// Takes only the options of the file that are `wanted`.
+    fn load_onto(&self, mut config: Config, wanted: fn(&str) -> bool) -> Result<Config, String> {
         if let Some(path) = &self.file {
-            add_file(&mut config, &path.display().to_string(), &read(path)?)?;
+            add_file(&mut config, &path.display().to_string(), &read(path)?, wanted)?;
         }
         let mut unknown = Vec::new();
         for (name, text) in self.environment.iter().cloned() {
@@ -36,6 +48,7 @@ impl Sources {
             set(&mut config, find(&name, &origin)?, OptionValue::Text(text), &origin)?;
         }
         refuse_unknown_secrets(&config, &unknown)?;
+        refuse_unknown_safeguards(&unknown)?;
         config.unknown_variables = unknown.iter().map(|name| no_option(name)).collect();
         config.check()?;
         Ok(config)
@@ -85,7 +98,7 @@ fn find(name: &str, origin: &str) -> Result<&'static OptionInfo, String> {
     })
 }
 
-fn add_file(config: &mut Config, path: &str, text: &str) -> Result<(), String> {
+fn add_file(config: &mut Config, path: &str, text: &str, wanted: fn(&str) -> bool) -> Result<(), String> {
     let origin = format!("from the file {path}");
     let table: toml::Table = text.parse().map_err(|e: toml::de::Error| {
         let line =
@@ -93,7 +106,7 @@ fn add_file(config: &mut Config, path: &str, text: &str) -> Result<(), String> {
         let what = e.message().lines().collect::<Vec<_>>().join(", ");
         format!("line {line} of the configuration {path} is not TOML: {what}")
     })?;
-    for (name, value) in &table {
+    for (name, value) in table.iter().filter(|(name, _)| wanted(&plain(name))) {
         if name == "users" {
             config.users = users(value).map_err(|why| format!("`users` {origin} is wrong: {why}"))?;
             continue;
@@ -136,7 +149,7 @@ fn choice(value: &toml::Value) -> Option<OptionValue> {
 }
 
 /// The keys of a table `[[users]]`.
-const USER_KEYS: [&str; 5] = ["name", "password", "keyspaces", "read-only", "scripts"];
+const USER_KEYS: [&str; 6] = ["name", "password", "keyspaces", "channels", "read-only", "scripts"];
 
 fn users(value: &toml::Value) -> Result<Vec<UserConfig>, String> {
     const SHAPE: &str = "write a table `[[users]]` for each user";
@@ -158,18 +171,20 @@ fn user(table: &toml::Table) -> Result<UserConfig, String> {
         None | Some(toml::Value::String(_)) => Err(format!("each user needs a `{key}`")),
         Some(_) => Err(format!("the `{key}` of a user is a text; write it in quotes")),
     };
-    let keyspaces = match table.get("keyspaces").map(choice) {
-        None => None,
-        Some(Some(OptionValue::List(list))) => Some(list),
-        Some(_) => return Err("`keyspaces` is a list of names".to_owned()),
-    };
+    let list =
+        |name: &str| match table.iter().find(|(key, _)| plain(key) == name).map(|(_, list)| choice(list)) {
+            None => Ok(None),
+            Some(Some(OptionValue::List(list))) => Ok(Some(list)),
+            Some(_) => Err(format!("`{name}` is a list of names")),
+        };
+    let (keyspaces, channels) = (list("keyspaces")?, list("channels")?);
     let flag = |name: &str, default: bool| {
         let Some((_, yes)) = table.iter().find(|(key, _)| plain(key) == name) else { return Ok(default) };
         scalar(yes).and_then(|text| value::boolean(&text).ok()).ok_or(format!("`{name}` is true or false"))
     };
     let (name, password) = (text("name")?, text("password")?);
     let (read_only, scripts) = (flag("read-only", false)?, flag("scripts", true)?);
-    Ok(UserConfig { name, password, keyspaces, read_only, scripts })
+    Ok(UserConfig { name, password, keyspaces, channels, read_only, scripts })
 }
 
 /// Whether an unknown variable was probably meant as an option. Kubernetes sets variables of its own for a
@@ -203,12 +218,22 @@ const SECRETS: [&str; 6] = ["PASS", "PWD", "SECRET", "AUTH", "TOKEN", "USERS"];
 /// meant to set one.
 fn refuse_unknown_secrets(config: &Config, unknown: &[String]) -> Result<(), String> {
     let is_open = config.password.is_none() && config.users.is_empty();
-    match unknown.iter().find(|name| SECRETS.iter().any(|word| name.contains(word))) {
+    let is_secret = |name: &&String| {
+        SECRETS.iter().any(|word| name.contains(word))
+            || levenshtein(name, "ESKER_PASSWORD") <= MOST_TYPING_ERRORS
+    };
+    match unknown.iter().find(is_secret) {
         Some(name) if is_open => Err(format!(
             "there is no option for the environment variable {name}, and without `password` everybody may connect; did you mean ESKER_PASSWORD?"
         )),
         _ => Ok(()),
     }
+}
+
+/// Returns an error if an unknown variable was probably meant to keep data safe.
+fn refuse_unknown_safeguards(unknown: &[String]) -> Result<(), String> {
+    let is_safeguard = |name: &&String| ["BACKUP", "TLS", "CONFIG"].iter().any(|word| name.contains(word));
+    unknown.iter().find(is_safeguard).map_or(Ok(()), |name| Err(no_option(name)))
 }
 
 #[cfg(test)]
@@ -245,6 +270,22 @@ mod tests {
             ("wieght = 2", &[][..], &[][..], &["no option `wieght`", "esker.toml", "`weight`"][..]),
             ("", &[("ESKER_PASS", "x")], &[], &["ESKER_PASS,", "everybody", "ESKER_PASSWORD?"]),
             ("", &[("ESKER_PASSWORD_FILE", "x")], &[], &["did you mean ESKER_PASSWORD?"]),
+            ("", &[("ESKER_PASWORD", "x")], &[], &["did you mean ESKER_PASSWORD?"]),
+            ("", &[("ESKER_BACKUP_DIR", "x")], &[], &["the nearest is ESKER_BACKUP_TO"]),
+            ("", &[("ESKER_BACKUP", "x")], &[], &["the nearest is ESKER_BACKUP_TO"]),
+            ("", &[("ESKER_PASSWORD", "")], &[], &["ESKER_PASSWORD", "is empty"]),
+            ("", &[("ESKER_KEY_FILE", "")], &[], &["ESKER_KEY_FILE", "is empty"]),
+            ("", &[], &[("backup-to", "")], &["--backup-to", "is empty"]),
+            ("backup-keep = '6m'", &[], &[], &["`backup-keep`", "not clear"]),
+            ("maxmemory = '1gb'", &[], &[], &["loses all", "`durability`", "`memory-budget`"]),
+            ("maxmemory = '1gb'", &[], &[("maxmemory-policy", "volatile-ttl")], &["loses all"]),
+            (
+                "maxmemory = '1gb'\nmaxmemory-policy = 'allkeys-lru'",
+                &[],
+                &[("durability", "synced")],
+                &["loses all"],
+            ),
+            ("durability = 'none'", &[], &[], &["`maxmemory`"]),
             ("memory = '1gb'", &[], &[], &["`memory-budget`"]),
             ("port = 6379", &[], &[], &["`listen-resp`"]),
             ("[server]\nweight = 1", &[], &[], &["no section `server`", "top of the file"]),
@@ -316,7 +357,6 @@ mod tests {
         let environment = [
             ("ESKER_HOME", "/opt/esker"),
             ("ESKER_WEIGTH", "2"),
-            ("ESKER_CONFIG", "f"),
             ("ESKER_PASS", "known to somebody else"),
             ("ESKER_PORT", "tcp://10.0.0.1:6379"),
             ("ESKER_SERVICE_HOST", "10.0.0.1"),
@@ -324,12 +364,33 @@ mod tests {
             ("EDITOR", "vi"),
         ];
         let unknown = with("password = 'p'", &environment, &[]).unwrap().unknown_variables;
-        assert_eq!(unknown.len(), 4, "{unknown:?}");
-        for (sentence, words) in
-            unknown.iter().zip(["ESKER_DATA", "ESKER_WEIGHT", "--config", "ESKER_PASSWORD"])
-        {
+        assert_eq!(unknown.len(), 3, "{unknown:?}");
+        for (sentence, words) in unknown.iter().zip(["ESKER_DATA", "ESKER_WEIGHT", "ESKER_PASSWORD"]) {
             assert!(sentence.contains("has no effect") && sentence.ends_with(words), "{sentence}");
         }
+    }
+
+    #[test]
+    fn unknown_variables_for_safeguards_are_refused() {
+        for (name, advice) in [("ESKER_CONFIG", "--config"), ("ESKER_BACKUP_KEPP", "ESKER_BACKUP_KEEP")] {
+            assert!(
+                with("backup-to = 'b'", &[(name, "30d")], &[]).is_err_and(|why| why.ends_with(advice)),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_mistake_in_another_option_keeps_no_old_password() {
+        let dir = tempfile::tempdir().unwrap();
+        let sources =
+            Sources { file: Some(dir.path().join("esker.toml")), environment: Vec::new(), flags: Vec::new() };
+        std::fs::write(dir.path().join("esker.toml"), "password = 'new'\nwieght = 2").unwrap();
+        let running = with("password = 'old'", &[], &[]).unwrap();
+        assert_eq!(
+            sources.load_access(&running).unwrap().password,
+            with("password = 'new'", &[], &[]).unwrap().password
+        );
     }
 
     #[test]

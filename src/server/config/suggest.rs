@@ -5,7 +5,8 @@ use strsim::levenshtein;
 
 /// Pairs of an alternative name, often from another program, and the Esker option that it suggests. If an
 /// unknown name contains several alternative names, the first pair in this list wins.
-const OTHER_NAMES: [(&str, &str); 19] = [
+const OTHER_NAMES: [(&str, &str); 20] = [
+    ("backup", "backup-to"),
     ("memory", "memory-budget"),
     ("requirepass", "password"),
     ("pass", "password"),
@@ -27,6 +28,9 @@ const OTHER_NAMES: [(&str, &str); 19] = [
     ("db", "data"),
 ];
 
+/// The largest edit distance at which a name counts as misspelt.
+pub(super) const MOST_TYPING_ERRORS: usize = 2;
+
 /// Converts a name to the spelling of the options: lower case, with `-`.
 pub(super) fn plain(name: &str) -> String {
     name.trim().to_lowercase().replace('_', "-")
@@ -36,7 +40,9 @@ pub(super) fn plain(name: &str) -> String {
 pub(super) fn nearest_option(name: &str) -> &'static str {
     let options = || OPTIONS.iter().map(|option| option.name).chain(["users"]);
     let plain = plain(name);
-    if let Some(close) = options().find(|option| levenshtein(&plain, option) <= 2 && option.len() > 4) {
+    if let Some(close) =
+        options().find(|option| levenshtein(&plain, option) <= MOST_TYPING_ERRORS && option.len() > 4)
+    {
         return close;
     }
     let other = OTHER_NAMES.iter().find(|(other, _)| plain.contains(other));

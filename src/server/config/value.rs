@@ -75,8 +75,17 @@ pub(crate) fn show_conflicts(mode: ConflictMode) -> String {
 pub(super) const SIBLINGS: [(&str, Siblings); 3] =
     [("error", Siblings::Error), ("newest", Siblings::Newest), ("auto", Siblings::ByCluster)];
 
-pub(super) const DURABILITY: [(&str, Durability); 2] =
-    [("synced", Durability::Synced), ("buffered", Durability::Buffered)];
+/// `None` stands for a cache.
+pub(super) const DURABILITY: [(&str, Option<Durability>); 3] =
+    [("synced", Some(Durability::Synced)), ("buffered", Some(Durability::Buffered)), ("none", None)];
+
+/// Refuses an empty text. That is how a shell gives a variable that it lacks.
+pub(super) fn filled(text: &str) -> Result<&str, InvalidValue> {
+    if text.is_empty() {
+        return Err("it is empty; give it a value, or remove it".to_owned());
+    }
+    Ok(text)
+}
 
 /// Parses the name of a port: `resp`, `peer` or `http`.
 pub(super) fn port(text: &str) -> Result<Port, InvalidValue> {
@@ -165,6 +174,18 @@ pub(crate) fn duration(text: &str) -> Result<Duration, InvalidValue> {
     }
 }
 
+/// Parses a duration that decides what is kept. A misreading would delete data, so the unit must be clear:
+/// other tools for backups take a bare number for days or generations, and `m` for months.
+pub(crate) fn retention(text: &str) -> Result<Duration, InvalidValue> {
+    const ADVICE: &str = "write one like 30min, 12h, 7d or 180d";
+    let span = duration(text).map_err(|_| format!("`{text}` is not a time of up to a year; {ADVICE}"))?;
+    let units = Vec::from_iter(text.split(|c: char| !c.is_alphabetic()).filter(|unit| !unit.is_empty()));
+    if units.is_empty() || units.iter().any(|unit| unit.eq_ignore_ascii_case("m")) {
+        return Err(format!("the unit of `{text}` is not clear; {ADVICE}"));
+    }
+    Ok(span)
+}
+
 /// Parses a duration of at least 1 ms and at most `seconds` seconds.
 pub(super) fn duration_up_to(text: &str, seconds: u64) -> Result<Duration, InvalidValue> {
     let time = duration(text)?;
@@ -225,6 +246,16 @@ mod tests {
         assert_eq!(level("local-quorum"), Ok(Level::LocalQuorum));
         assert_eq!((boolean("Yes"), boolean("on"), boolean(" off ")), (Ok(true), Ok(true), Ok(false)));
         assert!(boolean("maybe").is_err());
+    }
+
+    #[test]
+    fn a_retention_needs_a_clear_unit() {
+        for text in ["7", " 0.5 ", "86400", "3M", "6m", "120 m", "1h30m"] {
+            assert!(retention(text).is_err_and(|why| why.contains("not clear")), "{text}");
+        }
+        for (text, seconds) in [("7s", 7), ("3MIN", 180), ("1H 30min", 5400), ("7 days", 604_800)] {
+            assert_eq!(retention(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub(super) struct Stance {
     /// Whether it claims its new trees and knows rewrites, as releases from 0.1.4 on do.
     pub(super) obeys_fences: bool,
     pub(super) takes_restore: bool,
+    /// Whether it has the mark of a restore, also if another node takes the pairs.
+    pub(super) has_mark: bool,
     pub(super) setting: Setting,
 }
 
@@ -67,7 +69,8 @@ pub(super) struct Malformed;
 impl Header {
     /// Begins a batch.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let Stance { wants_changes, sends_changes, obeys_fences, takes_restore, setting } = self.stance;
+        let Stance { wants_changes, sends_changes, obeys_fences, takes_restore, has_mark, setting } =
+            self.stance;
         let mut out = vec![VERSION];
         out.extend(self.cluster.to_le_bytes());
         out.extend([self.sender, self.run, self.sequence].into_iter().flat_map(u64::to_le_bytes));
@@ -75,7 +78,8 @@ impl Header {
             u8::from(wants_changes)
                 | u8::from(sends_changes) << 1
                 | u8::from(obeys_fences) << 2
-                | u8::from(takes_restore) << 3,
+                | u8::from(takes_restore) << 3
+                | u8::from(has_mark) << 4,
         );
         out.extend(setting.set_at.to_le_bytes());
         out.extend(setting.classes.0.to_le_bytes());
@@ -228,6 +232,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Option<EventBatch>, Malformed> {
         sends_changes: flags & 2 != 0,
         obeys_fences: flags & 4 != 0,
         takes_restore: flags & 8 != 0,
+        has_mark: flags & 16 != 0,
         setting,
     };
     let (mut events, mut steps) = (Vec::new(), Vec::new());

@@ -181,7 +181,8 @@ impl Channels {
         self.reached(name, is_sharded).map(|(_, channel)| channel.clients.len()).sum()
     }
 
-    /// Sends a message to the subscribers. If it tells of a database, they need the right to use that.
+    /// Sends a message to the subscribers. If it tells of a database, they need the right to use that, and
+    /// otherwise the right to use the channel.
     pub(super) fn publish(
         &self,
         post: &Post,
@@ -190,6 +191,10 @@ impl Channels {
         is_sharded: bool,
         database: Option<usize>,
     ) {
+        let may_hear = |client: &&Arc<Client>| match database {
+            Some(_) => post.may_hear(client, database),
+            None => post.may_hear_channel(client, name),
+        };
         for (pattern, channel) in self.reached(name, is_sharded) {
             let words: &[&[u8]] = match channel.glob {
                 Some(_) => &[b"pmessage", pattern, name, text],
@@ -197,7 +202,7 @@ impl Channels {
                 None => &[b"message", name, text],
             };
             let mut encoded = [None, None];
-            for client in channel.clients.values().filter(|client| post.may_hear(client, database)) {
+            for client in channel.clients.values().filter(may_hear) {
                 let resp3 = client.speaks_resp3();
                 post.send(
                     client,

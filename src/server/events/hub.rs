@@ -216,12 +216,13 @@ impl Events {
             self.redis.records_changes.store(records, Ordering::SeqCst);
             self.recordings.fetch_add(u64::from(records), Ordering::SeqCst);
         }
-        if let Some(part) = state.restore {
-            let is_heard = state.peers.stances().any(|peer| peer.takes_restore);
-            self.is_restoring.store(part != RestorePart::Nothing || is_heard, Ordering::Relaxed);
+        let has_mark = state.restore.is_some_and(|part| part != RestorePart::Nothing);
+        if state.restore.is_some() {
+            self.is_restoring.store(has_mark || state.peers.tell_of_restore(), Ordering::Relaxed);
         }
         let takes_restore = state.restore == Some(RestorePart::TakesPairs);
-        let stance = Stance { wants_changes, sends_changes, obeys_fences: true, takes_restore, setting };
+        let stance =
+            Stance { wants_changes, sends_changes, obeys_fences: true, takes_restore, has_mark, setting };
         if std::mem::replace(&mut state.own.stance, stance) != stance {
             self.send(state, [], batch::append);
         }

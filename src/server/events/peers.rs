@@ -72,6 +72,12 @@ impl Peers {
         self.0.values().all(|peer| peer.header.is_some_and(|header| holds(header.stance)))
     }
 
+    /// Whether a member takes the pairs of a restore, or half of all members have its mark.
+    pub(super) fn tell_of_restore(&self) -> bool {
+        let marks = self.stances().filter(|peer| peer.has_mark).count();
+        self.stances().any(|peer| peer.takes_restore) || 2 * marks > self.0.len()
+    }
+
     /// What each member that is not silent has said last.
     pub(super) fn stances(&self) -> impl Iterator<Item = Stance> {
         let reachable = self.0.values().filter(|peer| !peer.is_silent);

@@ -39,6 +39,11 @@ impl Post {
         database.is_none_or(|number| self.keyspaces.get(number).is_some_and(|name| user.may_use(name)))
     }
 
+    /// Whether a client may hear what clients publish on a channel.
+    pub(super) fn may_hear_channel(&self, client: &Client, name: &[u8]) -> bool {
+        self.access.current(client.info().user.as_deref()).is_some_and(|user| user.may_use_channel(name))
+    }
+
     /// Adds a message to a mailbox. A publisher never waits, so clients that read too slowly are cut off.
     pub(super) fn send(&self, client: &Client, message: &[u8]) {
         if client.mail_bytes() + message.len() as u64 > self.limit {

@@ -16,7 +16,7 @@ use std::io::{Read as _, Seek as _, SeekFrom};
 use tonic::codegen::http::StatusCode;
 
 pub(super) async fn begin(Call { server, checkpoints, query, .. }: Call) -> Result<Reply, Refused> {
-    if let Some(why) = unfinished_restore(&server.config.data) {
+    if let Some(why) = unfinished_restore(&server.db) {
         return Err((StatusCode::LOCKED, why));
     }
     if server.config.is_cache() {

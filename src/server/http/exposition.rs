@@ -3,6 +3,7 @@
 
 use super::call::{Call, Refused};
 use super::machine::{self, FileSystem};
+use super::permission::check_viewer;
 use super::port::Reply;
 use crate::health::{Health, severity_name};
 use crate::node::TrafficCounts;
@@ -66,13 +67,13 @@ pub(super) fn while_opening(uptime_seconds: u64) -> Reply {
 }
 
 /// All metrics of the server and its store.
-pub(super) async fn metrics(Call { server, .. }: Call) -> Result<Reply, Refused> {
+pub(super) async fn metrics(Call { server, head, .. }: Call) -> Result<Reply, Refused> {
     let (server, health) = (&*server, &Health::of(&server).await);
     let mut page = Exposition(String::with_capacity(16 << 10));
     connections(&mut page, server);
     commands(&mut page, server);
     capacity(&mut page, server);
-    store(&mut page, server);
+    store(&mut page, server, check_viewer(&server.access, &head).is_ok());
     for (name, help, value) in traffic(&server.node.traffic().counts()) {
         page.counter(&format!("esker_peer_{name}_total"), help, value);
     }
@@ -186,7 +187,7 @@ fn capacity(page: &mut Exposition, server: &Server) {
     }
 }
 
-fn store(page: &mut Exposition, server: &Server) {
+fn store(page: &mut Exposition, server: &Server, shows_names: bool) {
     let stats = server.served_db().stats();
     for (name, help, value) in [
         ("writes", "Operations written to the store.", stats.writes),
@@ -245,12 +246,16 @@ fn store(page: &mut Exposition, server: &Server) {
         page.gauge("esker_backup_lag_seconds", help, backup.lag.as_secs_f64());
     }
     let name = "esker_store_level_bytes";
-    page.head(name, "gauge", "Bytes of tables by keyspace and level.");
+    page.head(name, "gauge", "Bytes of tables by level, and by keyspace if the request may see names.");
+    let mut sums: BTreeMap<(&str, String), u64> = BTreeMap::new();
     for keyspace in &stats.keyspaces {
         for level in &keyspace.levels {
-            let number = level.level.to_string();
-            page.sample(name, &[("keyspace", &keyspace.name), ("level", &number)], &level.bytes);
+            let shown = if shows_names { keyspace.name.as_str() } else { "" };
+            *sums.entry((shown, level.level.to_string())).or_default() += level.bytes;
         }
+    }
+    for ((keyspace, level), bytes) in &sums {
+        page.sample(name, &[("keyspace", keyspace), ("level", level)], bytes);
     }
 }
 

@@ -1,7 +1,8 @@
 //! `/key?keyspace=NAME&key=KEY`: the replicas of a key, and the beginnings of its values as text.
+//! `/keyspaces`: the names that a user may give there.
 
 use super::call::{Call, Refused, bad_request, not_found, unavailable};
-use super::permission::check_reader;
+use super::permission::{check_reader, named_user};
 use crate::database::is_collection;
 use crate::keyspaces::{Choice, Levels, Replicated, found};
 use crate::server::Server;
@@ -13,6 +14,7 @@ use esker_redis::{ErrorReply, Export};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tonic::codegen::http::StatusCode;
 
 /// How much of each value the answer has.
 const SHOWN_BYTES: usize = 16 << 10;
@@ -20,6 +22,14 @@ const SHOWN_ELEMENTS: usize = 100;
 
 /// How often a collection is read while it changes.
 const TRIES: usize = 50;
+
+/// The console asks this for a restricted user, who gets no `/status`.
+pub(super) async fn keyspaces(Call { server, head, .. }: Call) -> Result<Value, Refused> {
+    let user = named_user(&server.access, &head).filter(|_| server.access.unauthenticated_user().is_none());
+    let user = user.ok_or((StatusCode::UNAUTHORIZED, "this needs a user and a password".to_owned()))?;
+    let names = server.databases.existing().map(|(_, database)| database.name.clone());
+    Ok(names.filter(|name| user.may_use(name)).collect())
+}
 
 /// If the read fails, the answer has `error` instead of `values`: the replicas matter most then.
 pub(super) async fn look_up(Call { server, query, head, .. }: Call) -> Result<Value, Refused> {
@@ -97,7 +107,7 @@ fn shown(keyspace: &Arc<dyn Keyspace>, key: &[u8], stored: &StoredValue) -> Resu
         rows.push(Vec::from_iter(words.iter().map_while(|word| {
             let room = SHOWN_BYTES.checked_sub(bytes)?;
             bytes += word.len().max(1);
-            Some(text(&word[..word.len().min(room)]))
+            Some(text(beginning(word, room)))
         })));
         bytes < SHOWN_BYTES && rows.len() < SHOWN_ELEMENTS
     };
@@ -113,13 +123,23 @@ fn shown(keyspace: &Arc<dyn Keyspace>, key: &[u8], stored: &StoredValue) -> Resu
     )
 }
 
-/// Writes control characters, and bytes that are not UTF-8, as `\xNN`.
+/// At most `len` bytes from the beginning of `word`. It is not cut within a character of UTF-8.
+fn beginning(word: &[u8], len: usize) -> &[u8] {
+    let Some(most) = word.get(..len).filter(|most| most.len() < word.len()) else { return word };
+    let is_within_character = |at: &usize| word[*at] & 0xc0 == 0x80;
+    let start = (len.saturating_sub(3)..=len).rev().find(|at| !is_within_character(at));
+    start.map_or(most, |start| &word[..start])
+}
+
+/// Writes control characters, and bytes that are not UTF-8, as `\xNN`. So it writes a backslash before an
+/// `x`, which would look like that.
 fn text(bytes: &[u8]) -> String {
     let escaped = |bytes: &[u8]| bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect::<String>();
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            if letter.is_control() && !matches!(letter, '\n' | '\t') {
+        for (at, letter) in chunk.valid().char_indices() {
+            let looks_escaped = chunk.valid()[at..].starts_with("\\x");
+            if looks_escaped || letter.is_control() && !matches!(letter, '\n' | '\t') {
                 text += &escaped(letter.to_string().as_bytes())
             } else {
                 text.push(letter)

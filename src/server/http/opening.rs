@@ -5,7 +5,6 @@
 
 use super::port::{self, Reply};
 use super::{console, exposition};
-use crate::addresses::Addresses;
 use crate::serving::Handler;
 use crate::tls::Tls;
 use serde_json::json;
@@ -25,7 +24,6 @@ const SILENCE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Opening {
     since: Instant,
-    addresses: Addresses,
     tls: Option<Arc<Tls>>,
     /// Bytes of the log that must be replayed.
     log_bytes: u64,
@@ -33,11 +31,11 @@ pub(crate) struct Opening {
 
 impl Opening {
     /// Records that the store in this directory starts to open.
-    pub(crate) fn begin(data: &Path, addresses: Addresses, tls: Option<Arc<Tls>>) -> Opening {
+    pub(crate) fn begin(data: &Path, tls: Option<Arc<Tls>>) -> Opening {
         let entries = std::fs::read_dir(data).into_iter().flatten().flatten();
         let segments = entries.filter(|entry| entry.path().extension().is_some_and(|kind| kind == "wal"));
         let log_bytes = segments.filter_map(|entry| Some(entry.metadata().ok()?.len())).sum();
-        Opening { since: Instant::now(), addresses, tls, log_bytes }
+        Opening { since: Instant::now(), tls, log_bytes }
     }
 
     /// A sentence about what the node is doing.
@@ -50,7 +48,7 @@ impl Opening {
     }
 
     fn answer(&self, path: &str) -> (StatusCode, Reply) {
-        let (uptime, at) = (self.since.elapsed().as_secs(), &self.addresses);
+        let uptime = self.since.elapsed().as_secs();
         let reply = match path {
             "/healthz" => Reply::line("ok"),
             "/status" => Reply::json(&json!({
@@ -58,7 +56,6 @@ impl Opening {
                 "uptime_seconds": uptime,
                 "ready": false,
                 "reason": self.message(),
-                "listen": { "resp": at.resp, "peer": at.peer, "http": at.http },
                 "node": null,
             })),
             "/metrics" => exposition::while_opening(uptime),

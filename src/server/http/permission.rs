@@ -1,10 +1,12 @@
 //! [`check_operator`]: who may give commands. [`check_reader`]: who may read a key.
+//! [`check_viewer`]: who may see names, paths and addresses.
 
 use super::call::Refused;
-use crate::access::{Access, NotAllowed, check_basic, user_of};
+use crate::access::{Access, NotAllowed, User, check_basic, user_of};
 use crate::limited_listener::Caller;
 use crate::server::Server;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::uri::Authority;
 use tonic::codegen::http::{HeaderMap, StatusCode, header};
@@ -61,9 +63,28 @@ fn is_own_host(address: &str, own: &[&str]) -> bool {
     })
 }
 
+/// Accepts those who may give commands, also through the console.
+pub(super) fn check_viewer(access: &Access, head: &Parts) -> Result<(), Refused> {
+    if head.extensions.get::<Caller>().is_none_or(|caller| access.refuses(caller.from.ip())) {
+        let why =
+            "this server is in protected mode and has no password: it shows this only on its own machine";
+        return Err((StatusCode::FORBIDDEN, why.to_owned()));
+    }
+    check_unrestricted(access, &head.headers)
+}
+
+/// The user whose right name and password a request has.
+pub(super) fn named_user(access: &Access, head: &Parts) -> Option<Arc<User>> {
+    user_of(access, head.headers.get(header::AUTHORIZATION)?.to_str().ok()?)
+}
+
 /// Accepts only unrestricted users.
 pub(super) fn check_operator(access: &Access, from: SocketAddr, headers: &HeaderMap) -> Result<(), Refused> {
     check_source(access, from, headers)?;
+    check_unrestricted(access, headers)
+}
+
+fn check_unrestricted(access: &Access, headers: &HeaderMap) -> Result<(), Refused> {
     let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     check_basic(access, authorization).map_err(|refused| match refused {
         NotAllowed::Unauthenticated => (
@@ -90,8 +111,8 @@ mod tests {
 
     #[test]
     fn protected_mode_refuses_commands_of_other_machines() {
-        let protected = Access::new(&Config { protected_mode: true, ..Config::default() });
-        let open = Access::new(&Config::default());
+        let protected = Access::new(&Config::default());
+        let open = Access::new(&Config { protected_mode: false, ..Config::default() });
         let check = |access, from: &str| check_operator(access, from.parse().unwrap(), &HeaderMap::new());
         assert_eq!(check(&protected, "192.0.2.1:9").unwrap_err().0, StatusCode::FORBIDDEN);
         assert!(check(&protected, "127.0.0.1:9").is_ok());

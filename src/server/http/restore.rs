@@ -1,13 +1,15 @@
 //! The routes of `esker cluster restore`:
-//! - `POST /restore` takes an [`Announcement`], and returns `true` if it continues an interrupted restore,
-//!   else `false`.
+//! - `POST /restore/marked` takes an [`Announcement`], and returns whether the node has the mark of that
+//!   restore.
+//! - `POST /restore?marked=false` takes one too, and returns whether it continues an interrupted restore.
 //! - `POST /restore/keyspace?name=NAME&conflicts=MODE` sets up a keyspace. The response gives the keyspace's
 //!   number of copies, and whether this node serves it.
 //! - `POST /restore/pairs?keyspace=NAME&repeated=false` writes a [`RestoreBatch`]. After status 503, send it
 //!   with `repeated=true`.
 //! - `DELETE /restore` records that the restore is complete or abandoned.
 //! - `POST /restore/member?node=ID&through=HOST:PORT` gives the [`Announcement`] to another member, and
-//!   `DELETE /restore/member?node=ID` tells it of the end.
+//!   `DELETE /restore/member?node=ID` tells it of the end. With `wait=true`, it answers when it
+//!   serves clients again.
 
 use super::call::{Call, Query, Refused, bad_request, conflict, unavailable};
 use super::node_state::until;
@@ -37,15 +39,23 @@ async fn announcement(body: Body) -> Result<Announcement, Refused> {
     serde_json::from_slice(&to_bytes(body, BATCH_BYTES).await.map_err(malformed)?).map_err(malformed)
 }
 
-pub(super) async fn begin(Call { server, body, .. }: Call) -> Result<Reply, Refused> {
+pub(super) async fn begin(Call { server, query, body, .. }: Call) -> Result<Reply, Refused> {
     let announced = announcement(body).await?;
     // In a cluster that has just started, this node may not have heard from all others yet.
     until(&server, &|status| status.members.iter().all(|member| member.liveness == Liveness::Alive)).await;
-    Ok(Reply::text(target::begin(&server, &announced).await.map_err(conflict)?.to_string()))
+    let continues =
+        target::begin(&server, &announced, query.get("marked") == "true").await.map_err(conflict)?;
+    Ok(Reply::text(continues.to_string()))
+}
+
+pub(super) async fn marked(Call { server, body, .. }: Call) -> Result<Reply, Refused> {
+    Ok(Reply::text(target::is_marked(&server, &announcement(body).await?).to_string()))
 }
 
 pub(super) async fn end(Call { server, .. }: Call) -> Result<Reply, Refused> {
-    Mark::clear(&server).await.map(|()| Reply::default()).map_err(conflict)
+    Mark::clear(&server).await.map_err(conflict)?;
+    server.events.end_of_restore().await;
+    Ok(Reply::default())
 }
 
 /// The address that a member advertises may lead to another node, even to one of another cluster.
@@ -68,7 +78,11 @@ pub(super) async fn begin_on_member(Call { server, query, body, .. }: Call) -> R
 
 pub(super) async fn end_on_member(Call { server, query, .. }: Call) -> Result<Reply, Refused> {
     check_member(&server, &query)?;
-    Mark::clear(&server).await.map(|()| Reply::default()).map_err(conflict)
+    Mark::clear(&server).await.map_err(conflict)?;
+    if query.get("wait") == "true" {
+        server.events.end_of_restore().await;
+    }
+    Ok(Reply::default())
 }
 
 pub(super) async fn keyspace(Call { server, query, .. }: Call) -> Result<Reply, Refused> {

@@ -1,7 +1,7 @@
 //! The routes: which function answers a request, who may send it, and what form the answer has.
 
 use super::call::{Call, Query, Refused, unavailable};
-use super::permission::check_operator;
+use super::permission::{check_operator, check_viewer};
 use super::port::{self, Reply};
 use super::recent::Recent;
 use super::{
@@ -28,20 +28,26 @@ const SILENCE: Duration = Duration::from_secs(30);
 /// The methods, the path, and the function that answers. HEAD counts as GET.
 type Route = (&'static [&'static str], &'static str, Form);
 
-/// The routes that change nothing. Anybody may use them, but `/key` asks for the right to read.
-static OPEN: [Route; 8] = [
+/// The routes that anybody may use. They show names only to [viewers](check_viewer), and `/key` asks for the
+/// right to read.
+static OPEN: [Route; 6] = [
     (&["GET"], "/healthz", Line(|_| Box::pin(async { Ok("ok".to_owned()) }))),
     (&["GET"], "/readyz", Line(|call| Box::pin(ready(call)))),
     (&["GET"], "/safe-to-stop", Line(|call| Box::pin(safe_to_stop(call)))),
     (&["GET"], "/metrics", Bare(|call| Box::pin(exposition::metrics(call)))),
-    (&["GET"], "/status", Json(|call| Box::pin(status::document(call)))),
     (&["GET"], "/key", Json(|call| Box::pin(key::look_up(call)))),
+    (&["GET"], "/keyspaces", Json(|call| Box::pin(key::keyspaces(call)))),
+];
+
+/// The routes that change nothing, and that only [viewers](check_viewer) may use.
+static VIEWS: [Route; 3] = [
+    (&["GET"], "/status", Json(|call| Box::pin(status::document(call)))),
     (&["GET"], "/plan", Json(|call| Box::pin(plan::plan(call)))),
     (&["GET"], "/forget", Line(|call| Box::pin(forget::risks(call)))),
 ];
 
 /// The routes that only [an operator](check_operator) may use.
-static COMMANDS: [Route; 21] = [
+static COMMANDS: [Route; 22] = [
     (&["GET", "POST"], "/adopt", Json(|call| Box::pin(adopt::adopt(call)))),
     (&["GET", "POST"], "/drain", Json(|call| Box::pin(drain::drain(call)))),
     (&["DELETE"], "/drain", Line(|call| Box::pin(drain::cancel(call)))),
@@ -59,6 +65,7 @@ static COMMANDS: [Route; 21] = [
     (&["GET"], "/backup/checksum", Bare(|call| Box::pin(backup::checksum_of_piece(call)))),
     (&["POST"], "/restore", Bare(|call| Box::pin(restore::begin(call)))),
     (&["DELETE"], "/restore", Bare(|call| Box::pin(restore::end(call)))),
+    (&["POST"], "/restore/marked", Bare(|call| Box::pin(restore::marked(call)))),
     (&["POST"], "/restore/member", Bare(|call| Box::pin(restore::begin_on_member(call)))),
     (&["DELETE"], "/restore/member", Bare(|call| Box::pin(restore::end_on_member(call)))),
     (&["POST"], "/restore/keyspace", Bare(|call| Box::pin(restore::keyspace(call)))),
@@ -126,10 +133,14 @@ async fn respond(
     }
     let is_it = |(methods, path, _): &&Route| *path == head.uri.path() && methods.contains(&method);
     let caller = head.extensions.get::<Caller>();
-    let (form, allowed) = match (OPEN.iter().find(is_it), COMMANDS.iter().find(is_it).zip(caller)) {
-        (Some((.., form)), _) => (form, Ok(())),
-        (_, Some(((.., form), caller))) => (form, check_operator(&server.access, caller.from, &head.headers)),
-        _ => return no_route(&head.method, head.uri.path()),
+    let (form, allowed) = if let Some((.., form)) = OPEN.iter().find(is_it) {
+        (form, Ok(()))
+    } else if let Some((.., form)) = VIEWS.iter().find(is_it) {
+        (form, check_viewer(&server.access, &head))
+    } else if let Some(((.., form), caller)) = COMMANDS.iter().find(is_it).zip(caller) {
+        (form, check_operator(&server.access, caller.from, &head.headers))
+    } else {
+        return no_route(&head.method, head.uri.path());
     };
     let query = Query(head.uri.query().map(str::to_owned));
     let (is_post, method) = (method == "POST", head.method.clone());
@@ -145,7 +156,7 @@ async fn respond(
 
 /// The response to an unknown path, or to a method that the path does not take.
 fn no_route(method: &Method, path: &str) -> Response<Body> {
-    let routes = OPEN.iter().chain(&COMMANDS).filter(|route| route.1 == path);
+    let routes = OPEN.iter().chain(&VIEWS).chain(&COMMANDS).filter(|route| route.1 == path);
     let methods: Vec<&str> = routes.flat_map(|route| route.0).copied().collect();
     if methods.is_empty() {
         return Reply::line(NO_ROUTE).response(StatusCode::NOT_FOUND, method);
@@ -157,13 +168,26 @@ fn no_route(method: &Method, path: &str) -> Response<Body> {
     response
 }
 
-async fn ready(Call { server, .. }: Call) -> Result<String, Refused> {
-    Health::of(&server).await.readiness.map(|()| "ready".to_owned()).map_err(unavailable)
+/// Reasons name members and paths, so only viewers get them.
+fn reason(call: &Call, why: String) -> String {
+    if check_viewer(&call.server.access, &call.head).is_ok() {
+        return why;
+    }
+    "log in as an unrestricted user to see why".to_owned()
 }
 
-async fn safe_to_stop(Call { server, .. }: Call) -> Result<String, Refused> {
-    let may_stop = Health::of(&server).await.may_stop;
-    may_stop.map(|why| format!("yes: {why}")).map_err(|why| unavailable(format!("no: {why}")))
+async fn ready(call: Call) -> Result<String, Refused> {
+    match Health::of(&call.server).await.readiness {
+        Ok(()) => Ok("ready".to_owned()),
+        Err(why) => Err(unavailable(reason(&call, why))),
+    }
+}
+
+async fn safe_to_stop(call: Call) -> Result<String, Refused> {
+    match Health::of(&call.server).await.may_stop {
+        Ok(why) => Ok(format!("yes: {}", reason(&call, why))),
+        Err(why) => Err(unavailable(format!("no: {}", reason(&call, why)))),
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::call::{Call, Refused};
 use super::exposition::{Count, LIVENESS, coordinator, traffic};
+use super::machine::file_system;
 use crate::health::{Health, severity_name};
 use crate::server::{Server, why_no_writes};
 use esker_cluster::{MemberStatus, NodeId, NodeStatus, Problem};
@@ -63,7 +64,8 @@ fn store(server: &Server) -> Value {
     let (stats, scrub) = (server.db.stats(), server.db.scrub_stats());
     json!({
         "path": server.db.path(),
-        "durability": if server.config.durability == esker::Durability::Synced { "synced" } else { "buffered" },
+        "disk": file_system(server.db.path()).map(|disk| json!({ "size_bytes": disk.size, "free_bytes": disk.free })),
+        "durability": server.config.durability_name(),
         "writes": stats.writes,
         "gets": stats.gets,
         "fsyncs": stats.fsyncs,

@@ -253,7 +253,7 @@ pub struct Unknown {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetAnswer {
     /// The result.
-    #[prost(oneof = "get_answer::Outcome", tags = "1, 2")]
+    #[prost(oneof = "get_answer::Outcome", tags = "1")]
     pub outcome: ::core::option::Option<get_answer::Outcome>,
 }
 /// Nested message and enum types in `GetAnswer`.
@@ -264,16 +264,13 @@ pub mod get_answer {
         /// The read succeeded.
         #[prost(message, tag = "1")]
         Found(super::Found),
-        /// The read was refused, or too few replicas answered.
-        #[prost(message, tag = "2")]
-        Rejected(super::Rejected),
     }
 }
-/// The answer to a write. If a client does not know the kind of the outcome, it must treat it as unknown.
+/// The answer to a write.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteAnswer {
     /// The result.
-    #[prost(oneof = "write_answer::Outcome", tags = "1, 2, 3")]
+    #[prost(oneof = "write_answer::Outcome", tags = "1")]
     pub outcome: ::core::option::Option<write_answer::Outcome>,
 }
 /// Nested message and enum types in `WriteAnswer`.
@@ -284,12 +281,6 @@ pub mod write_answer {
         /// The write was done.
         #[prost(message, tag = "1")]
         Acknowledged(super::Acknowledged),
-        /// The write was not done, and will not be.
-        #[prost(message, tag = "2")]
-        Rejected(super::Rejected),
-        /// It is unknown whether the write was done.
-        #[prost(message, tag = "3")]
-        Unknown(super::Unknown),
     }
 }
 /// A key with its values.
@@ -312,11 +303,11 @@ pub struct Piece {
     #[prost(bytes = "bytes", tag = "2")]
     pub next: ::prost::bytes::Bytes,
 }
-/// A part of the result of a scan, or why the scan ended early.
+/// A part of the result of a scan.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanAnswer {
     /// The result.
-    #[prost(oneof = "scan_answer::Outcome", tags = "1, 2")]
+    #[prost(oneof = "scan_answer::Outcome", tags = "1")]
     pub outcome: ::core::option::Option<scan_answer::Outcome>,
 }
 /// Nested message and enum types in `ScanAnswer`.
@@ -327,9 +318,6 @@ pub mod scan_answer {
         /// Some keys.
         #[prost(message, tag = "1")]
         Piece(super::Piece),
-        /// The scan ends here. Earlier pieces are valid.
-        #[prost(message, tag = "2")]
-        Rejected(super::Rejected),
     }
 }
 /// A member of the cluster, as the answering node sees it.
@@ -806,8 +794,16 @@ pub mod esker_client {
     /// Get, Put and Delete take a session token in the header `esker-session`, and return the next one in the same header. Begin with
     /// `0`. Reads then return at least what earlier calls of the session wrote or read, at any level.
     ///
-    /// The result of a request is in its answer, and never in the gRPC status. If a call ends with a status other than OK, it was either
-    /// refused before anything was done, or interrupted. These mean that it was refused:
+    /// A call has the status OK only if it has succeeded. A request that was rejected has had no effect. Its trailer `esker-rejected-bin`
+    /// holds a message Rejected, and its status follows the reason:
+    /// - UNAVAILABLE: REASON_UNAVAILABLE, REASON_TIMEOUT and REASON_NOT_READY.
+    /// - RESOURCE_EXHAUSTED: REASON_OVERLOADED.
+    /// - INVALID_ARGUMENT: REASON_INVALID and REASON_PAIR_TOO_LARGE.
+    /// - ABORTED: REASON_CONFLICT.
+    /// - FAILED_PRECONDITION: all others.
+    /// A write whose outcome the node does not know has the status UNKNOWN, and a message Unknown in the trailer `esker-unknown-bin`.
+    ///
+    /// A call without these trailers was either refused before anything was done, or interrupted. These mean that it was refused:
     /// - UNAUTHENTICATED: the node needs a user and a password, in the header `authorization: Basic ...`.
     /// - PERMISSION_DENIED: this user or this address is not allowed.
     /// - UNIMPLEMENTED: there is no such call.
@@ -945,7 +941,7 @@ pub mod esker_client {
             req.extensions_mut().insert(GrpcMethod::new("esker.v1.Esker", "Delete"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reads keys in the order of their tokens. The stream ends after the first rejection.
+        /// Reads keys in the order of their tokens. After a rejection, the earlier pieces are valid.
         pub async fn scan(
             &mut self,
             request: impl tonic::IntoRequest<super::ScanRequest>,
@@ -1023,7 +1019,7 @@ pub mod esker_server {
             >
             + std::marker::Send
             + 'static;
-        /// Reads keys in the order of their tokens. The stream ends after the first rejection.
+        /// Reads keys in the order of their tokens. After a rejection, the earlier pieces are valid.
         async fn scan(
             &self,
             request: tonic::Request<super::ScanRequest>,
@@ -1039,8 +1035,16 @@ pub mod esker_server {
     /// Get, Put and Delete take a session token in the header `esker-session`, and return the next one in the same header. Begin with
     /// `0`. Reads then return at least what earlier calls of the session wrote or read, at any level.
     ///
-    /// The result of a request is in its answer, and never in the gRPC status. If a call ends with a status other than OK, it was either
-    /// refused before anything was done, or interrupted. These mean that it was refused:
+    /// A call has the status OK only if it has succeeded. A request that was rejected has had no effect. Its trailer `esker-rejected-bin`
+    /// holds a message Rejected, and its status follows the reason:
+    /// - UNAVAILABLE: REASON_UNAVAILABLE, REASON_TIMEOUT and REASON_NOT_READY.
+    /// - RESOURCE_EXHAUSTED: REASON_OVERLOADED.
+    /// - INVALID_ARGUMENT: REASON_INVALID and REASON_PAIR_TOO_LARGE.
+    /// - ABORTED: REASON_CONFLICT.
+    /// - FAILED_PRECONDITION: all others.
+    /// A write whose outcome the node does not know has the status UNKNOWN, and a message Unknown in the trailer `esker-unknown-bin`.
+    ///
+    /// A call without these trailers was either refused before anything was done, or interrupted. These mean that it was refused:
     /// - UNAUTHENTICATED: the node needs a user and a password, in the header `authorization: Basic ...`.
     /// - PERMISSION_DENIED: this user or this address is not allowed.
     /// - UNIMPLEMENTED: there is no such call.

@@ -1,7 +1,6 @@
 //! [`Clients`]: the gRPC service for clients.
 //!
-//! The result of a request is in its reply. A gRPC status other than OK means that the request was refused
-//! before anything was done, or that the call was interrupted.
+//! A call has the status OK only if it has succeeded. Otherwise a trailer tells whether it has had no effect.
 
 use super::convert;
 use super::limits::Memory;
@@ -114,23 +113,18 @@ impl Clients {
         &self,
         request: Result<Request, Rejection>,
         headers: &MetadataMap,
-        convert: fn(Response, ContextKey) -> T,
-    ) -> Answer<T> {
-        let (mut request, token) = match request.and_then(|request| Ok((request, session_of(headers)?))) {
-            Ok(valid) => valid,
-            // A rejection has no causal context.
-            Err(rejection) => {
-                return Answer::new(convert(Response::Rejected(rejection), ContextKey::new(0, &[])));
-            }
-        };
+        convert: fn(Response, ContextKey) -> Result<T, Status>,
+    ) -> Result<Answer<T>, Status> {
+        let mut request = request.map_err(convert::rejected)?;
+        let token = session_of(headers).map_err(convert::rejected)?;
         let (pending, key) =
             (token.map(|token| self.node.in_session(token, &mut request)), request.context_key());
         let (began, response) = (Instant::now(), self.node.request_and_announce(request).await);
         self.node.calls().observe(began.elapsed(), 1);
         let next = pending.and_then(|pending| pending.after(&response).to_string().parse().ok());
-        let mut answer = Answer::new(convert(response, key));
+        let mut answer = convert(response, key).map(Answer::new);
         if let Some(next) = next {
-            answer.metadata_mut().insert(SESSION, next);
+            answer.as_mut().map_or_else(Status::metadata_mut, Answer::metadata_mut).insert(SESSION, next);
         }
         answer
     }
@@ -150,7 +144,7 @@ impl Esker for Clients {
             let context = convert::context(context, id.context_key(&key))?;
             Ok(Operation::Get { key: convert::slice(key), context })
         });
-        Ok(self.respond(request, &headers, convert::get_answer).await)
+        self.respond(request, &headers, convert::get_answer).await
     }
 
     async fn put(&self, call: Call<proto::PutRequest>) -> Result<Answer<proto::WriteAnswer>, Status> {
@@ -165,7 +159,7 @@ impl Esker for Clients {
             };
             Ok(Operation::Write { key: convert::slice(key), change, context })
         });
-        Ok(self.respond(request, &headers, convert::write_answer).await)
+        self.respond(request, &headers, convert::write_answer).await
     }
 
     async fn delete(&self, call: Call<proto::DeleteRequest>) -> Result<Answer<proto::WriteAnswer>, Status> {
@@ -175,7 +169,7 @@ impl Esker for Clients {
             let context = convert::context(context, id.context_key(&key))?;
             Ok(Operation::Write { key: convert::slice(key), change: Change::Delete, context })
         });
-        Ok(self.respond(request, &headers, convert::write_answer).await)
+        self.respond(request, &headers, convert::write_answer).await
     }
 
     type ScanStream = ReceiverStream<Piece>;
@@ -185,10 +179,8 @@ impl Esker for Clients {
         let proto::ScanRequest { keyspace, from, limit, values, options } = call.into_inner();
         let first = Operation::Scan { from: from.to_vec(), limit: PIECE, values };
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
-        match self.request(&keyspace, options.as_ref(), |_| Ok(first)) {
-            Ok(request) => drop(tasks::spawn(scan(self.node.clone(), request, limit, sender))),
-            Err(rejection) => drop(sender.send(Ok(convert::scan_rejected(rejection))).await),
-        }
+        let request = self.request(&keyspace, options.as_ref(), |_| Ok(first)).map_err(convert::rejected)?;
+        tasks::spawn(scan(self.node.clone(), request, limit, sender));
         Ok(Answer::new(ReceiverStream::new(pieces)))
     }
 
@@ -212,7 +204,7 @@ async fn scan(node: NodeHandle, template: Request, limit: u64, sender: mpsc::Sen
         let (pairs, next) = match convert::without_collections(response) {
             Response::Scanned { pairs, next } => (pairs, next),
             other => {
-                let _ = sender.send(Ok(convert::scan_rejected(convert::refusal(other)))).await;
+                let _ = sender.send(Err(convert::rejected(convert::refusal(other)))).await;
                 return;
             }
         };

@@ -11,6 +11,16 @@ use esker_cluster::membership::Liveness;
 use esker_cluster::request::{Level, Rejection, Response, Version};
 use esker_cluster::{MemberStatus, NodeStatus};
 use std::sync::Arc;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
+
+/// The trailers that tell the outcome of a request that has failed.
+const REJECTED: &str = "esker-rejected-bin";
+const UNKNOWN: &str = "esker-unknown-bin";
+
+/// Many clients take at most 8 KiB of trailers. A character takes up to 12 bytes in the status's message,
+/// and 6 in Esker's trailer.
+const MAX_REASON_CHARS: usize = 400;
 
 pub(super) fn slice(bytes: Bytes) -> Slice {
     Slice::from_owner(Arc::new(bytes))
@@ -114,34 +124,30 @@ fn version(version: Version) -> proto::Version {
     }
 }
 
-pub(super) fn get_answer(response: Response, key: ContextKey) -> proto::GetAnswer {
-    use proto::get_answer::Outcome;
-    let outcome = match without_collections(response) {
-        Response::Found { versions, context, replied } => Outcome::Found(proto::Found {
-            versions: versions.into_iter().map(version).collect(),
-            context: context.to_bytes(key).into(),
-            replied,
-        }),
-        other => Outcome::Rejected(rejected(refusal(other))),
-    };
-    proto::GetAnswer { outcome: Some(outcome) }
+pub(super) fn get_answer(response: Response, key: ContextKey) -> Result<proto::GetAnswer, Status> {
+    match without_collections(response) {
+        Response::Found { versions, context, replied } => {
+            let versions = versions.into_iter().map(version).collect();
+            let found = proto::Found { versions, context: context.to_bytes(key).into(), replied };
+            Ok(proto::GetAnswer { outcome: Some(proto::get_answer::Outcome::Found(found)) })
+        }
+        other => Err(rejected(refusal(other))),
+    }
 }
 
-pub(super) fn write_answer(response: Response, key: ContextKey) -> proto::WriteAnswer {
-    use proto::write_answer::Outcome;
-    let outcome = match response {
+pub(super) fn write_answer(response: Response, key: ContextKey) -> Result<proto::WriteAnswer, Status> {
+    match response {
         Response::Written { context, acks, fallbacks } => {
-            let context = context.to_bytes(key).into();
-            Outcome::Acknowledged(proto::Acknowledged { context, acks, fallbacks })
+            let done = proto::Acknowledged { context: context.to_bytes(key).into(), acks, fallbacks };
+            Ok(proto::WriteAnswer { outcome: Some(proto::write_answer::Outcome::Acknowledged(done)) })
         }
-        Response::Rejected(rejection) => Outcome::Rejected(rejected(rejection)),
-        Response::Unknown { acks, why } => Outcome::Unknown(proto::Unknown { acks, why }),
+        Response::Rejected(rejection) => Err(rejected(rejection)),
+        Response::Unknown { acks, why } => Err(unknown(acks, why)),
         // The node never answers a write like this. If it did, the result of the write would be unknown.
         Response::Found { .. } | Response::Scanned { .. } => {
-            Outcome::Unknown(proto::Unknown { acks: 0, why: "the node answered something else".to_owned() })
+            Err(unknown(0, "the node answered something else".to_owned()))
         }
-    };
-    proto::WriteAnswer { outcome: Some(outcome) }
+    }
 }
 
 pub(super) fn scan_piece(pairs: Vec<(Slice, Vec<Version>)>, next: Bytes) -> proto::ScanAnswer {
@@ -153,10 +159,6 @@ pub(super) fn scan_piece(pairs: Vec<(Slice, Vec<Version>)>, next: Bytes) -> prot
     proto::ScanAnswer { outcome: Some(proto::scan_answer::Outcome::Piece(piece)) }
 }
 
-pub(super) fn scan_rejected(rejection: Rejection) -> proto::ScanAnswer {
-    proto::ScanAnswer { outcome: Some(proto::scan_answer::Outcome::Rejected(rejected(rejection))) }
-}
-
 /// Converts the response to a failed read to a rejection.
 pub(super) fn refusal(response: Response) -> Rejection {
     match response {
@@ -166,9 +168,10 @@ pub(super) fn refusal(response: Response) -> Rejection {
     }
 }
 
-fn rejected(rejection: Rejection) -> proto::Rejected {
+/// The status of a request that has had no effect.
+pub(super) fn rejected(rejection: Rejection) -> Status {
     use proto::rejected::Reason;
-    let why = rejection.to_string();
+    let why = shortened(rejection.to_string());
     let (reason, have, need) = match rejection {
         Rejection::Unavailable { have, need, .. } => (Reason::Unavailable, have, need),
         Rejection::Timeout { have, need } => (Reason::Timeout, have, need),
@@ -180,7 +183,31 @@ fn rejected(rejection: Rejection) -> proto::Rejected {
         Rejection::NotReady(_) => (Reason::NotReady, 0, 0),
         _ => (Reason::Unspecified, 0, 0),
     };
-    proto::Rejected { reason: reason.into(), why, have, need }
+    let code = match reason {
+        Reason::Unavailable | Reason::Timeout | Reason::NotReady => Code::Unavailable,
+        Reason::Overloaded => Code::ResourceExhausted,
+        Reason::PairTooLarge | Reason::Invalid => Code::InvalidArgument,
+        Reason::Conflict => Code::Aborted,
+        Reason::TooManySiblings | Reason::Unspecified => Code::FailedPrecondition,
+    };
+    let status = Status::new(code, &why);
+    with_trailer(status, REJECTED, &proto::Rejected { reason: reason.into(), why, have, need })
+}
+
+/// The status of a write that may have had an effect.
+fn unknown(acks: u32, why: String) -> Status {
+    let why = shortened(why);
+    with_trailer(Status::unknown(format!("outcome unknown: {why}")), UNKNOWN, &proto::Unknown { acks, why })
+}
+
+fn with_trailer(mut status: Status, name: &'static str, message: &impl prost::Message) -> Status {
+    status.metadata_mut().insert_bin(name, MetadataValue::from_bytes(&message.encode_to_vec()));
+    status
+}
+
+/// A reason may repeat a long name from the request.
+fn shortened(why: String) -> String {
+    why.chars().take(MAX_REASON_CHARS).collect()
 }
 
 pub(super) fn status(status: NodeStatus) -> proto::StatusAnswer {
@@ -212,5 +239,18 @@ fn member(member: MemberStatus) -> proto::Member {
         share_per_mille: member.share_per_mille,
         hints_for_it: member.hints_for_it,
         hints_kept: member.hints_kept,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_outcome_is_an_error_with_its_details() {
+        let status = unknown(1, "no answer".to_owned());
+        let details = status.metadata().get_bin("esker-unknown-bin").unwrap().to_bytes().unwrap();
+        let details = <proto::Unknown as prost::Message>::decode(details).unwrap();
+        assert_eq!((status.code(), details.acks), (Code::Unknown, 1));
     }
 }

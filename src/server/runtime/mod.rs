@@ -18,7 +18,7 @@ mod users_watch;
 
 use crate::access::check_metadata;
 use crate::addresses::Addresses;
-use crate::backup::unfinished_restore;
+use crate::backup::{Mark, unfinished_restore};
 use crate::commands::COMMANDS;
 use crate::config::{Config, Sources};
 use crate::keyspaces::{Choice, Levels};
@@ -137,7 +137,7 @@ async fn serve(
     let addresses = Addresses { resp: resp.at, peer: peer.at, http: http.at };
     let tls = load_tls(&config, addresses)?;
     let (http_listener, health) = split_listener(http.listen()?).map_err(no_system)?;
-    let opening = http::Opening::begin(&config.data, addresses, tls.clone());
+    let opening = http::Opening::begin(&config.data, tls.clone());
     let opened = tasks::blocking(move || open(config, addresses, peer, tls));
     let (server, peer_listener, mut fatal, backup) = tokio::select! {
         opened = opened => opened.map_err(|panic| panic.to_string())??,
@@ -164,7 +164,6 @@ async fn serve(
     // A client that gets an answer to PING expects its next command to work.
     let accepting = tasks::spawn(resp::accept(server.clone(), resp.listen()?));
     server.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
-    server.config.unclear_options().iter().for_each(|problem| tracing::warn!("{problem}"));
     // The server must be ready before the addresses are printed.
     server.set_ready(true);
     let lines = lines(addresses, &server.config);
@@ -252,29 +251,23 @@ fn open(
 ) -> Result<OpenServer, ServeError> {
     let place = continuous_backup::place_of(&config)?;
     let key = master_key(&config)?;
-    if config.backup_restore {
-        continuous_backup::restore_if_empty(place.clone(), &config, key.clone())?;
-    }
+    let peer_address = advertised_address(&config.advertise_peer, addresses.peer);
+    continuous_backup::restore_or_refuse(place.as_ref(), &config, &peer_address, key.clone())?;
     let store = open_store(&config, key)?;
+    Mark::migrate(store.store.db())?;
     let cache = cache::open(&config, &store.store)?;
     // Other nodes and gRPC clients would reach the store on disk, which a cache does not serve.
     let peer_listener = if cache.is_some() { None } else { Some(peer.listen()?) };
     let started = node::start_with(node_config(&config, addresses), store, tls).map_err(|e| e.to_string())?;
     let server = Server::new(config, started.handle, cache, COMMANDS).map_err(|e| e.to_string())?;
     let _ = server.addresses.set(addresses);
-    server.is_restoring.store(unfinished_restore(&server.config.data).is_some(), Ordering::Relaxed);
+    server.is_restoring.store(unfinished_restore(&server.db).is_some(), Ordering::Relaxed);
     let backup =
         place.map(|place| continuous_backup::start(&server.db, place, &server.config)).transpose()?;
     Ok((Arc::new(server), peer_listener, started.fatal, backup))
 }
 
-/// An empty `key-file` creates no store. One that exists still opens, and the node reports a problem.
 fn master_key(config: &Config) -> Result<Option<MasterKey>, String> {
-    if config.has_empty_key_file() && !config.data.join("CURRENT").exists() {
-        let what = "`key-file` (ESKER_KEY_FILE) is empty; name the file of the key, or remove the option for \
-                    a store that is not encrypted";
-        return Err(what.to_owned());
-    }
     let key_file = Some(&config.key_file).filter(|path| !path.as_os_str().is_empty());
     key_file.map(MasterKey::from_file).transpose().map_err(|error| format!("`key-file`: {error}"))
 }

@@ -20,8 +20,8 @@ pub(super) async fn watch_users(server: Arc<Server>, sources: Sources) {
     let sources = Arc::new(sources);
     let (mut handled, mut seen) = (None, None);
     loop {
-        let read = sources.clone();
-        let Ok(found) = tasks::blocking(move || read.load()).await else { return };
+        let (read, running) = (sources.clone(), server.clone());
+        let Ok(found) = tasks::blocking(move || read.load_access(&running.config)).await else { return };
         let users = found.as_ref().map(|config| (config.password.clone(), config.users.clone()));
         let users = Some(users.map_err(ToString::to_string));
         if users == handled {

@@ -8,6 +8,7 @@ pub mod escape;
 pub mod jsonl;
 mod plain_text;
 pub mod read;
+pub mod repeats;
 pub mod tsv;
 
 use std::fmt;
@@ -106,6 +107,47 @@ mod tests {
             let mut line = Vec::new();
             tsv::write(key, b"", &mut line);
             assert_eq!(read(&line, true), [(key.to_vec(), Vec::new())]);
+        }
+    }
+
+    #[test]
+    fn expiry_times_read_back() {
+        type Format = (fn(&[u8], &[u8], &mut Vec<u8>), fn(u64, &mut Vec<u8>));
+        let formats: [Format; 2] = [(tsv::write, tsv::add_expiry), (jsonl::write, jsonl::add_expiry)];
+        let mut values = samples();
+        values.extend([&b"{\"a\":1}"[..], b"\"a b\"", b"x\\", b"x\\@4102444800123"].map(<[u8]>::to_vec));
+        for (write, add_expiry) in formats {
+            for (i, value) in values.iter().enumerate() {
+                let times = [Some([4_102_444_800_123, 1_000_000_000_000, u64::MAX][i % 3]), None];
+                let mut text = Vec::new();
+                for (key, time) in [b"a", b"b"].into_iter().zip(times) {
+                    write(key, value, &mut text);
+                    time.into_iter().for_each(|millis| add_expiry(millis, &mut text));
+                }
+                let choices = read::Choices::default();
+                let reading =
+                    (i % 2 == 0).then(|| read::Reading::of_file(|| Ok(&text[..]), &choices).unwrap());
+                let mut reader = read::Reader::open(&text[..], reading, &choices).unwrap();
+                let (mut key, mut found) = (Vec::new(), Vec::new());
+                for time in times {
+                    while reader.next(&mut key, &mut found).transpose().unwrap().is_none() {
+                        assert!(reader.fill().unwrap());
+                    }
+                    assert_eq!((&found, reader.expires_at()), (value, time), "{}", text.escape_ascii());
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn an_expiry_mark_without_its_time_is_refused() {
+        for line in ["k\tv\\@17000", "k\tuser\\@host", "k\ta\\@b\\@4102444800123"] {
+            let (text, choices) = (format!("a\tb\\@4102444800123\n{line}\n"), read::Choices::default());
+            let reader = read::Reader::open(text.as_bytes(), None, &choices);
+            assert!(
+                reader.map_or(true, |reader| read::tests::all(reader).any(|pair| pair.is_err())),
+                "{line}"
+            );
         }
     }
 

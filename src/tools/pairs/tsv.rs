@@ -1,9 +1,13 @@
 //! Writes `tsv`: a key, a tab and a value. The first tab is the separator. Key and value may be empty, and
-//! are escaped; see [`super::escape`].
+//! are escaped; see [`super::escape`]. If the pair expires, `\@` and the time in milliseconds since 1970
+//! follow the value.
 
 use super::column_names::{KEY_AND_VALUE, is_called, is_known_name};
-use super::escape::{escape_as_hex_into, escape_into, push_hex};
+use super::escape::{ends_in_backslash, escape_as_hex_into, escape_into, push_hex};
 use super::plain_text::{inside_quotes, is_plain, is_quoted};
+
+/// The fewest digits of an expiry time. In the dump of a database, `\@` before other text is an `@`.
+const EXPIRY_DIGITS: usize = 13;
 
 /// Appends a pair in the canonical form.
 pub fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
@@ -33,6 +37,24 @@ pub fn write_first_unsorted(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     } else {
         write(key, value, out);
     }
+}
+
+/// Gives an expiry time to the pair with which `out` ends.
+pub fn add_expiry(millis: u64, out: &mut Vec<u8>) {
+    out.pop();
+    out.extend_from_slice(format!("\\@{millis:0EXPIRY_DIGITS$}\n").as_bytes());
+}
+
+/// Reads the digits of an expiry time.
+pub(super) fn expiry_of(digits: &[u8]) -> Option<u64> {
+    let is_time = digits.len() >= EXPIRY_DIGITS && digits.iter().all(u8::is_ascii_digit);
+    std::str::from_utf8(digits).ok().filter(|_| is_time)?.parse().ok()
+}
+
+/// Whether a value, as it stands in a file, is followed by an expiry time.
+pub(super) fn ends_with_expiry(written: &[u8]) -> bool {
+    memchr::memrchr(b'@', written)
+        .is_some_and(|at| ends_in_backslash(&written[..at]) && expiry_of(&written[at + 1..]).is_some())
 }
 
 /// Appends a key that looks like the name of a column. A line with an escape is never a header.

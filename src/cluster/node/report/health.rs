@@ -60,9 +60,14 @@ impl NodeStatus {
             self.takes_requests()?;
         }
         self.members.iter().find_map(MemberStatus::trouble).map_or(Ok(()), Err)?;
-        let waiting: u64 = self.members.iter().map(|member| member.hints_for_it.max(member.hints_kept)).sum();
-        if waiting > 0 {
-            return Err(format!("{waiting} writes are still to be given to nodes that missed them"));
+        // This node's hints are among those that the members keep, but its own count may be newer.
+        let own: u64 = self.members.iter().map(|member| member.hints_for_it).sum();
+        match own.max(self.members.iter().map(|member| member.hints_kept).sum()) {
+            0 => {}
+            1 => return Err("1 write is still to be given to a node that missed it".to_owned()),
+            waiting => {
+                return Err(format!("{waiting} writes are still to be given to nodes that missed them"));
+            }
         }
         if let Some(lost) = self.lost {
             return Err(format!("the nodes still copy what {lost} had, which is gone for good"));
@@ -173,6 +178,15 @@ mod tests {
         assert!(status(1).may_take_one_down().unwrap().contains("only node"));
         let single = NodeStatus { fewest_copies: 1, ..whole };
         assert!(single.may_take_one_down().unwrap().contains("with its disk they are lost"));
+    }
+
+    #[test]
+    fn a_hint_counts_once_for_its_holder_and_its_receiver() {
+        let mut status = status(3);
+        status.members[0].hints_kept = 498;
+        status.members[1].hints_kept = 2;
+        status.members[2].hints_for_it = 498;
+        assert!(status.may_take_one_down().unwrap_err().starts_with("500 writes"));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod removal;
 
+use super::layout::CLUSTER_KEY;
 use crate::store::engine::{Engine, existing, no_stall, unlimited};
 use crate::store::failure::{self, OpenError, Result, StoreFailure};
 use crate::store::keys::Records;
@@ -17,8 +18,6 @@ use removal::Removal;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
-
-const CLUSTER_KEY: &str = "cluster";
 
 /// How many ranges of leaves one step removes. Writes wait meanwhile.
 const REMOVED_RANGES: usize = 16;

@@ -21,11 +21,6 @@ pub(super) struct At {
 }
 
 impl At {
-    /// Asks for the node's `/status`.
-    pub(super) fn status(&self) -> Result<Value, Failure> {
-        self.document(&self.ask("GET", "/status", None)?)
-    }
-
     /// Sends a request to the node.
     pub(super) fn ask(
         &self,

@@ -38,7 +38,7 @@ impl Drain {
         }
         let options = format!("allow_fewer_copies={}", self.allow_fewer_copies);
         if self.dry_run {
-            return plan::show(&leaver.at, &format!("change=drain&{options}"));
+            return plan::show(&leaver, &format!("change=drain&{options}"));
         }
         let message = |now: &Value| now["progress"].as_str().unwrap_or("the others get its data").to_owned();
         let stays = "the node stays in the cluster: it was restarted, its drain was cancelled, or another node was forgotten";

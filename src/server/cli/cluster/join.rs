@@ -1,7 +1,8 @@
 //! `esker cluster join`: shows what a new node would copy, and how it joins.
 
-use super::at::{At, encoded};
+use super::at::encoded;
 use super::document::list;
+use super::login::Login;
 use super::plan;
 use crate::cli::failure::{Failure, RunResult};
 use clap::Args;
@@ -10,7 +11,7 @@ use clap::Args;
 #[derive(Args)]
 pub(crate) struct Join {
     #[command(flatten)]
-    at: At,
+    login: Login,
     /// Show what the node would copy, from how many nodes, and for how long.
     #[arg(long)]
     dry_run: bool,
@@ -29,9 +30,9 @@ impl Join {
     pub(crate) fn run(&self) -> RunResult {
         if self.dry_run {
             let (weight, zone, dc) = (self.weight, encoded(&self.zone), encoded(&self.dc));
-            return plan::show(&self.at, &format!("change=join&weight={weight}&zone={zone}&dc={dc}"));
+            return plan::show(&self.login, &format!("change=join&weight={weight}&zone={zone}&dc={dc}"));
         }
-        let node = &self.at.status()?["node"];
+        let node = &self.login.status()?["node"];
         let own = list(node, "members").iter().find(|member| member["id"] == node["id"]);
         let peer = own.and_then(|own| own["peer"].as_str()).unwrap_or("HOST:PORT");
         Err(Failure::new(format!(

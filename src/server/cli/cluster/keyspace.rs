@@ -40,7 +40,7 @@ impl Keyspace {
         if let Some(name) = &self.name {
             return finish_with(self.change(name)?);
         }
-        let status = self.login.at.status()?;
+        let status = self.login.status()?;
         let is_plain = |name: &str| {
             list(&status, "databases")
                 .iter()

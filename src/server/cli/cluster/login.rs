@@ -41,10 +41,19 @@ impl Login {
         Some(format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(user)))
     }
 
+    /// Asks for the node's `/status`.
+    pub(super) fn status(&self) -> Result<Value, Failure> {
+        let document = self.at.document(&self.ask("GET", "/status")?)?;
+        match document["reason"].as_str() {
+            Some(reason) if document["state"] == "refused" => Err(Failure::new(reason)),
+            _ => Ok(document),
+        }
+    }
+
     /// The login at the member `id`, whose HTTP address this node knows. Without an id, the same login.
     pub(super) fn at_member(&self, id: Option<&str>) -> Result<Login, Failure> {
         let Some(id) = id else { return Ok(self.clone()) };
-        let status = self.at.status()?;
+        let status = self.status()?;
         let member =
             list(&status["node"], "members").iter().find(|member| member["id"] == id.trim().to_lowercase());
         let address = member.map(|member| text(member, "http")).filter(|address| !address.is_empty());

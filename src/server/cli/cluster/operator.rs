@@ -99,7 +99,7 @@ impl Forget {
         let ids = self.nodes.iter().flat_map(|ids| ids.split_whitespace());
         let mut nodes = ids.map(encoded).collect::<Vec<_>>().join(",");
         if self.force {
-            let risks = self.login.at.ask("GET", &format!("/forget?node={nodes}"), None)?;
+            let risks = self.login.ask("GET", &format!("/forget?node={nodes}"))?;
             let lines = risks.body.lines().filter(|line| risks.status == 200 && !line.is_empty());
             lines.for_each(|risk| say(&format!("warning: {risk}")));
         }
@@ -126,7 +126,7 @@ impl Move {
 impl Replace {
     pub(crate) fn run(&self) -> RunResult {
         if self.dry_run {
-            return plan::show(&self.login.at, &format!("change=replace&node={}", self.node.trim()));
+            return plan::show(&self.login, &format!("change=replace&node={}", self.node.trim()));
         }
         let with = self.with.as_deref().map(|address| format!("&with={}", encoded(address.trim())));
         let path = format!("/replace?node={}{}", self.node.trim(), with.unwrap_or_default());

@@ -1,7 +1,7 @@
 //! `--dry-run`: shows what a change of the cluster would do.
 
-use super::at::At;
 use super::document::{list, number, per_cent};
+use super::login::Login;
 use super::table::aligned;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::{finish_with, print_line};
@@ -10,9 +10,9 @@ use serde_json::Value;
 
 /// Prints what a change of the cluster would do. `query` is the query string for `/plan` that describes the
 /// change.
-pub(super) fn show(at: &At, query: &str) -> RunResult {
-    let response = at.ask("GET", &format!("/plan?{query}"), None)?;
-    let plan = at.document(&response)?;
+pub(super) fn show(login: &Login, query: &str) -> RunResult {
+    let response = login.ask("GET", &format!("/plan?{query}"))?;
+    let plan = login.at.document(&response)?;
     let reason = plan["reason"].as_str();
     if response.status != 200 {
         return Err(Failure::new(reason.unwrap_or("the node has no plan").to_owned()));

@@ -1,7 +1,7 @@
 //! `esker cluster status`: shows the cluster as one of its nodes sees it.
 
-use super::at::At;
 use super::document::{list, number, per_cent, texts};
+use super::login::Login;
 use super::table::aligned;
 use crate::cli::failure::RunResult;
 use crate::cli::output::finish_with;
@@ -15,7 +15,7 @@ use serde_json::Value;
 #[derive(Args)]
 pub(crate) struct Status {
     #[command(flatten)]
-    at: At,
+    login: Login,
     /// Print the whole JSON document of the node's `/status`.
     #[arg(long)]
     json: bool,
@@ -23,12 +23,12 @@ pub(crate) struct Status {
 
 impl Status {
     pub(crate) fn run(&self) -> RunResult {
-        let document = self.at.status()?;
+        let document = self.login.status()?;
         if self.json {
             return finish_with(document.to_string());
         }
         let node = document.get("node").filter(|node| node.is_object()).ok_or_else(|| {
-            format!("the server at {} does not report a cluster: its node is stopped", self.at.at)
+            format!("the server at {} does not report a cluster: its node is stopped", self.login.at.at)
         })?;
         let scrubbed = Vec::from_iter(scrubbed(&document["store"]["scrub"]));
         finish_with([lines(node), scrubbed, answer(&document)].concat().join("\n"))

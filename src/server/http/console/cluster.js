@@ -18,10 +18,13 @@ export function state({ liveness, copying, ready, writable }) {
   return writable ? el('span.state.good', 'alive') : el('span.state.bad', 'read-only');
 }
 
+// An address may break after a dot, but not within a number.
+const parts = (address) => address.split(/(?<=\.)/).map((part) => [part, el('wbr')]);
+
 // A member's number and address, with a link to its own page if browsers can go there.
 export function name({ number, colour, peer, http }) {
   const isReachable = /^([\w.-]+|\[[\da-f:.]+\]):\d+$/i.test(http) && !/^(0\.0\.0\.0|\[::\]):/.test(http);
-  return [el(`span.number.${colour}`, number), ' ', isReachable ? el('a', { href: `//${http}/` }, peer) : peer];
+  return [el(`span.number.${colour}`, number), ' ', isReachable ? el('a.address', { href: `//${http}/` }, parts(peer)) : el('span.address', parts(peer))];
 }
 
 const share = (member) => `${(member.share_per_mille / 10).toFixed(1)}\u00a0%`;
@@ -48,7 +51,8 @@ function ring(members) {
 }
 
 function table(members, { id: me, leader }) {
-  const roles = ({ id }) => [id, id === me && 'this node', id === leader && members.length > 1 && 'leads changes'].filter(Boolean).join(' · ');
+  const roles = ({ id, liveness }) =>
+    [id, id === me && 'this node', id === leader && liveness === 'alive' && members.length > 1 && 'leads changes'].filter(Boolean).join(' · ');
   const row = (member) => el('tr',
     el('td', member.zone),
     el('td.member', el('span', name(member)), ' ', el('small.quiet', roles(member))),
@@ -60,7 +64,7 @@ function table(members, { id: me, leader }) {
     el('tr', el('th', { colspan: 6, scope: 'rowgroup' }, `Data centre ${dc}`)), members.filter((member) => member.dc === dc).map(row));
   const heads = el('tr', el('th', 'Zone'), el('th.spare', 'Node'), el('th', 'State'),
     el('th.figure', { title: 'Its part of all copies' }, 'Share'),
-    el('th.figure', { title: 'Writes that it has missed, and that this node keeps for it' }, 'Hints for\u00a0it'),
+    el('th.figure', { title: 'Writes that it has missed, and that this node keeps for it' }, 'Hints for\u00a0it here'),
     el('th.figure.spare', { title: 'Writes that it keeps for others' }, 'Hints it\u00a0keeps'));
   return el('table', el('thead', heads), [...new Set(members.map((member) => member.dc))].map(centre));
 }

@@ -34,8 +34,11 @@ export function show(parent, ...children) {
   while (parent.childNodes.length > wanted.length) parent.lastChild.remove();
 }
 
+// A command that is copied from this page goes to the node that has served it.
+const aimed = (code) => (/^esker cluster (?!.*--at)/.test(code) ? `${code} --at ${location.origin}` : code);
+
 // The node's sentences have commands and names between backticks.
-export const sentence = (text) => text.split('`').map((part, at) => (at % 2 ? el('code', part) : part));
+export const sentence = (text) => text.split('`').map((part, at) => (at % 2 ? el('code', aimed(part)) : part));
 
 // `tone` is good, busy, warn or bad.
 export const note = (tone, title, text, ...more) => el(`div.note.${tone}`, el('b', title), ' ', sentence(text ?? ''), more);

@@ -1,23 +1,24 @@
-// Looks up a key. The password stays in its field, and is sent only with that request.
+// Looks up a key.
+import { ask, utf8 } from './ask.js';
 import { name, placed, state } from './cluster.js';
 import { count, el, note, show } from './dom.js';
 
 // Browsers and proxies limit the length of an address.
 const LONGEST_KEY = 16384;
 
-const form = document.querySelector('form');
-const { keyspace, key, escapes, user, password } = form.elements;
-let [members, asked, answer] = [[], 0, () => null];
+const form = document.querySelector('#key form');
+const { keyspace, key, escapes } = form.elements;
+let [members, copies, asked, answer] = [[], 0, 0, () => null];
 
-const utf8 = (text) => [...new TextEncoder().encode(text)];
 const draw = () => show(document.getElementById('answer'), answer());
 
-export function offerKeys(status) {
+// `node` is that part of the status, or null if the user gets none.
+export function offerKeys(keyspaces, node) {
   const chosen = keyspace.value;
-  show(keyspace, status.keyspaces.map((name) => el('option', { value: name }, name)));
-  if (chosen !== keyspace.value && status.keyspaces.includes(chosen)) keyspace.value = chosen;
-  for (const label of form.querySelectorAll('.login')) label.hidden = !status.needs_password;
-  members = placed(status.node?.members ?? []);
+  show(keyspace, keyspaces.map((name) => el('option', { value: name }, name)));
+  if (chosen !== keyspace.value && keyspaces.includes(chosen)) keyspace.value = chosen;
+  document.getElementById('key').hidden = keyspaces.length === 0;
+  [members, copies] = [placed(node?.members ?? []), node?.replicas];
   draw();
 }
 
@@ -33,10 +34,14 @@ function value({ type, length, expires_at, rows, cut }) {
   ];
 }
 
-function found({ key, slot, replicas, values, error }) {
+function found({ keyspace, key, slot, replicas: assigned, values, error }, readAt) {
   const replica = (id, member) => el('li', member ? [name(member), ` ${member.dc}, ${member.zone} `, state(member)] : id);
+  // The first write assigns the keys to the nodes. If there are no more nodes than copies, each will have all.
+  const replicas = assigned.length === 0 && members.length <= copies ? members.map(({ id }) => id) : assigned;
+  const where = replicas.length ? count(replicas.length, 'replica') : 'the first write assigns its replicas';
   return [
-    el('h3', el('code', key), ' ', el('small.quiet', `slot ${slot} · ${count(replicas.length, 'replica')}`)),
+    el('h3', el('code', key), ' ',
+      el('small.quiet', 'in ', el('bdi.keyspace', keyspace), ` at ${readAt.toLocaleTimeString()} · slot ${slot} · ${where}`)),
     el('ul', replicas.map((id) => replica(id, members.find((member) => member.id === id)))),
     error && note('bad', 'The read has failed:', error),
     values?.length === 0 && el('p', 'The key has no value.', key !== key.trim() && ' Mind the space at its beginning or end.'),
@@ -50,9 +55,8 @@ async function lookUp() {
   const bytes = parts.flatMap((part, at) => (at % 2 ? parseInt(part, 16) : utf8(part)));
   if (bytes.length > LONGEST_KEY) return { reason: `this page takes keys of up to ${count(LONGEST_KEY, 'byte')}; use a Redis client` };
   const encoded = bytes.map((byte) => `%${byte.toString(16).padStart(2, '0')}`).join('');
-  const login = btoa(String.fromCharCode(...utf8(`${user.value || 'default'}:${password.value}`)));
-  const headers = user.value || password.value ? { authorization: `Basic ${login}` } : {};
-  return (await fetch(`key?keyspace=${encodeURIComponent(keyspace.value)}&key=${encoded}`, { headers })).json();
+  const said = await ask(`key?keyspace=${encodeURIComponent(keyspace.value)}&key=${encoded}`);
+  return said?.body ?? { reason: 'the node does not answer, or is still starting' };
 }
 
 form.addEventListener('submit', async (event) => {
@@ -60,9 +64,9 @@ form.addEventListener('submit', async (event) => {
   const turn = ++asked;
   answer = () => el('p.quiet', 'Reading …');
   draw();
-  const said = await lookUp().catch(() => ({ reason: 'the node does not answer, or is still starting' }));
+  const [said, readAt] = [await lookUp(), new Date()];
   if (turn !== asked) return;
-  answer = () => (said.reason ? note('bad', 'Not read:', said.reason) : found(said));
+  answer = () => (said.reason ? note('bad', 'Not read:', said.reason) : found(said, readAt));
   draw();
   form.parentElement.scrollIntoView({ block: 'nearest' });
 });

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `index.html`, `style.css`, `icon.svg` | the frame |
 //! | `main.js` | asks the node every two seconds |
+//! | `ask.js` | sends each request, with the user's login |
 //! | `cluster.js`, `node.js`, `key.js` | the three sections |
 //! | `dom.js` | builds elements. Nothing is ever parsed as HTML, and the policy of each [`Reply`] enforces that |
 
@@ -18,6 +19,7 @@ pub(super) fn file(path: &str) -> Option<Reply> {
         "/console/style.css" => ("text/css; charset=utf-8", include_str!("style.css")),
         "/console/icon.svg" => ("image/svg+xml", include_str!("icon.svg")),
         "/console/main.js" => (SCRIPT, include_str!("main.js")),
+        "/console/ask.js" => (SCRIPT, include_str!("ask.js")),
         "/console/cluster.js" => (SCRIPT, include_str!("cluster.js")),
         "/console/node.js" => (SCRIPT, include_str!("node.js")),
         "/console/key.js" => (SCRIPT, include_str!("key.js")),

@@ -13,7 +13,7 @@ const MEMORY = [
 const WORK = [
   ['memtable', 'flushes', (it) => it.flushes > 0, (all) => number(sum(all, (it) => it.flushes))],
   ['ink', 'compactions', (it) => it.compactions > 0 || it.compacting, (all) => number(sum(all, (it) => it.compactions))],
-  ['bad', 'stalls', (it) => it.stall, (all) => (all.length ? `within ${seconds(sum(all, (it) => it.width))}` : 'none seen')],
+  ['bad', 'stalls', (it) => it.stall, (all) => (all.length ? `for up to ${seconds(sum(all, (it) => it.width))}` : 'none seen')],
 ];
 
 // How many seconds the charts show, which is also their width. A young node has fewer than five minutes.
@@ -52,6 +52,14 @@ function memory(memory) {
   const used = sum(parts, ([, , size]) => size);
   return el('div.card.memory', el('h3', 'Memory'), el('p', el('b', bytes(used)), ` of a budget of ${bytes(memory.budget_bytes)}`),
     bar(parts, Math.max(used, memory.budget_bytes)), legend(parts.map(([colour, name, size]) => [colour, [`${name} `, el('b', bytes(size))]])));
+}
+
+function disk({ store: { disk }, trees }) {
+  const tables = sum(trees.flatMap((tree) => tree.levels), (level) => level.bytes);
+  const others = Math.max(0, disk.size_bytes - disk.free_bytes - tables);
+  const parts = [['c0', 'tables of the store', tables], ['memtable', 'its log, and other files', others]];
+  return el('div.card.memory.disk', el('h3', 'Disk'), el('p', el('b', bytes(disk.free_bytes)), ` free of ${bytes(disk.size_bytes)}`),
+    bar(parts, disk.size_bytes), legend(parts.map(([colour, name, size]) => [colour, [`${name} `, el('b', bytes(size))]])));
 }
 
 // What the names of the engine's keyspaces mean on a node.
@@ -103,8 +111,9 @@ export function node(status) {
     el('div.cards',
       chart('Requests a second', samples, number, [['c0', 'all', (it) => it.requests / it.width], ['bad', 'Redis errors', (it) => it.errors / it.width]]),
       chart('Latency', samples, micros, [['c0', 'median', (it) => it.p50_micros], ['c1', 'p99', (it) => it.p99_micros]]),
-      memory(status.memory)),
+      memory(status.memory), status.store.disk && disk(status)),
     el('div', stalls(trees, samples)),
+    trees.length > 0 && el('h3', 'The levels of each keyspace'),
     el('div.cards.trees', trees.map((it) => tree(it, samples, scale))),
   ];
 }

@@ -3,6 +3,7 @@
 use super::cluster::{Cluster, certify, esker, esker_cluster, flags, http, printed};
 use super::connection::{Answer, request};
 use super::encrypted::{assert_hidden, key_flag};
+use super::growing::own_id;
 use super::process::{Process, Settings};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -133,8 +134,8 @@ fn three_nodes_under_load_are_restored_into_five() {
     assert!(printed(&forced).contains("100 % of the keys of `default`; every key has a copy"), "{forced:?}");
     expect(forced, 0, "removed: 1, 2, 4");
     let check = |more: &[&str]| esker(&[&["cluster", "restore", to, "--dry-run"], more].concat());
-    expect(check(&[]), 2, "was forced");
-    expect(check(&["--generation", "5"]), 0, "other: 1 key;");
+    expect(check(&["--generation", "5"]), 2, "pass --accept-loss");
+    expect(check(&["--accept-loss"]), 0, "other: 1 key;");
     assert!(three.nodes.iter().all(|node| entries(&node.data().join("checkpoints")).is_empty()));
     drop(three);
 
@@ -249,11 +250,11 @@ fn a_backup_after_flushall_leaves_the_good_one() {
     expect(esker(&["restore", "--db", &path("store"), "--node", id, "--generation", "1", to]), 0, "");
     expect(esker(&["get", "--db", &path("store"), "k"]), 0, "precious");
     expect(esker(&["backup", "create", "--db", &path("store"), to]), 0, "generation 3");
-    expect(esker(&["cluster", "restore", "--dry-run", to]), 0, "generation 2");
+    expect(esker(&["cluster", "restore", "--dry-run", to]), 2, "add `--generation 2` for the cluster");
     expect(esker(&["cluster", "restore", "--dry-run", "--generation", "3", to]), 2, "single store");
     expect(esker(&["backup", "list", to]), 0, &format!("cluster: {id}"));
 
-    let cache = alone(path("cache").into(), &["--maxmemory", "16MiB"]);
+    let cache = alone(path("cache").into(), &["--maxmemory", "16MiB", "--durability=none"]);
     expect(run(&cache, &["backup", to]), 2, "a cache");
 }
 
@@ -267,13 +268,18 @@ fn every_member_knows_of_an_unfinished_restore_until_it_is_abandoned() {
     let mut new = Cluster::start_with(2, &["--max-pair-bytes", "4KiB", "--request-timeout=9s"]);
     expect(run(&new.nodes[0], &["restore", to]), 2, "raise `max-pair-bytes`");
     // Without its mark, the member hears of the restore from the node that takes it.
-    let mark = new.nodes[1].data().join("RESTORING");
-    std::fs::rename(&mark, scratch.path().join("mark")).unwrap();
+    new.nodes[1].kill();
+    let options = esker_cluster::store::DirectoryOptions::default();
+    let builder = esker::Db::builder().keyspace_options_by(move |name| options.of_keyspace(name));
+    let store = builder.open(new.nodes[1].data()).unwrap();
+    let mark = store.keyspace("esker.restore").unwrap().get("mark").unwrap().unwrap().to_vec();
+    store.drop_keyspace("esker.restore").and_then(|()| store.close()).unwrap();
     new.restart(1);
     new.nodes[1].until("hear of it", |node| {
         node.say("GET small").is_ok_and(|reply| reply.text().contains("LOADING"))
     });
-    std::fs::rename(scratch.path().join("mark"), mark).unwrap();
+    // Releases up to 0.1.4 kept the mark in a file.
+    std::fs::write(new.nodes[1].data().join("RESTORING"), mark).unwrap();
     new.restart(1);
     new.nodes[1].until("be ready", |node| {
         node.log().contains("/status") && node.say("DBSIZE").is_ok_and(|keys| keys.text() == "1")
@@ -283,12 +289,76 @@ fn every_member_knows_of_an_unfinished_restore_until_it_is_abandoned() {
         let refused = node.say("GET small").unwrap();
         assert!(refused.to_string().contains("LOADING"), "{refused}");
     }
-    // Only the node that took the pairs continues.
-    let first = new.nodes[0].settings.addresses.http;
-    expect(run(&new.nodes[1], &["restore", to]), 2, &format!("with --at {first}"));
+    // Each copy of the store has the mark, and so has a node that starts from one.
+    let copy = scratch.path().join("copy");
+    esker::Db::open_reader(new.nodes[0].data()).unwrap().checkpoint(&copy).unwrap();
+    expect(esker(&["scan", "--db", copy.to_str().unwrap()]), 2, "has not finished");
+    assert!(
+        esker::Db::open_reader(&copy)
+            .unwrap()
+            .keyspace("esker.restore")
+            .unwrap()
+            .contains_key("mark")
+            .unwrap()
+    );
     expect(run(&new.nodes[1], &["restore", "--abandon"]), 0, "");
     assert!(new.nodes.iter().all(|node| all(node, ["GET small"]) == ["1"]));
     back_up(&new.nodes[0], to);
+}
+
+#[test]
+fn a_restore_continues_after_the_node_that_took_its_pairs_is_lost() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (old, backup) = (with_plain_table(scratch.path().join("old")), scratch.path().join("backup"));
+    let to = backup.to_str().unwrap();
+    all(&old, ["SET small 1"]);
+    back_up(&old, to);
+    let mut new = Cluster::start_with(3, &["--max-pair-bytes", "4KiB", "--request-timeout=9s"]);
+    expect(run(&new.nodes[0], &["restore", to]), 2, "raise `max-pair-bytes`");
+    let lost = own_id(&new.nodes[0]);
+    new.nodes[0].kill();
+    for node in 1..3 {
+        new.nodes[node].settings.flags.retain(|flag| !["--max-pair-bytes", "4KiB"].contains(&flag.as_str()));
+        new.restart(node);
+    }
+    let join = vec![new.nodes[1].settings.addresses.peer];
+    new.nodes[0] = Process::start(Settings { join, ..Settings::new(scratch.path().join("new")) });
+    new.nodes[1].until("take the new node", |node| run(node, &["replace", &lost]).status.success());
+    new.nodes[0].until("be a member", |node| own_id(node) == lost);
+    new.nodes[0].until("hear of it", |node| {
+        node.say("GET small").is_ok_and(|reply| reply.text().contains("LOADING"))
+    });
+    expect(run(&new.nodes[0], &["restore", to]), 0, "the restore is complete");
+    assert_eq!(all(&new.nodes[2], ["GET small"]), ["1"]);
+    // It has ended, so it does not write over what clients have done since.
+    expect(run(&new.nodes[1], &["restore", to]), 2, "not empty");
+}
+
+#[test]
+fn a_mark_that_one_member_has_kept_lets_no_restore_write_into_a_cluster_in_use() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (old, backup) = (with_plain_table(scratch.path().join("old")), scratch.path().join("backup"));
+    let to = backup.to_str().unwrap();
+    all(&old, ["SET small 1"]);
+    back_up(&old, to);
+    let mut new = Cluster::start_with(3, &["--max-pair-bytes", "4KiB", "--request-timeout=9s"]);
+    expect(run(&new.nodes[0], &["restore", to]), 2, "raise `max-pair-bytes`");
+    new.nodes[2].kill();
+    let store = esker::Db::open_reader(new.nodes[2].data()).unwrap();
+    let mark = store.keyspace("esker.restore").unwrap().get("mark").unwrap().unwrap().to_vec();
+    drop(store);
+    expect(run(&new.nodes[0], &["restore", "--abandon"]), 2, "all nodes must answer");
+    new.restart(2);
+    new.nodes[0].until("abandon it", |node| run(node, &["restore", "--abandon"]).status.success());
+    std::fs::write(new.nodes[2].data().join("RESTORING"), mark).unwrap();
+    new.nodes[1]
+        .until("take a write", |node| node.say("SET small 2").is_ok_and(|reply| reply.text() == "OK"));
+    new.restart(2);
+    new.nodes[2]
+        .until("refuse the restore", |node| printed(&run(node, &["restore", to])).contains("not empty"));
+    assert_eq!(all(&new.nodes[0], ["GET small"]), ["2"]);
+    expect(run(&new.nodes[0], &["restore", "--abandon"]), 0, "");
+    assert_eq!(all(&new.nodes[2], ["GET small"]), ["2"]);
 }
 
 #[test]

@@ -19,8 +19,9 @@ fn options_that_differ_from_the_cluster_are_reported_and_stop_no_restart() {
     let shared = ["gives all keys to clients without a password", "another `max-pair-bytes`"];
     for (node, texts) in [(0, shared.to_vec()), (1, [&own[..], &shared].concat())] {
         let has_all = |said: String| texts.iter().all(|text| said.contains(text));
-        cluster.nodes[node]
-            .until("report all", |node| has_all(command(node, &["status"]).1) && has_all(node.log()));
+        cluster.nodes[node].until("report all", |node| {
+            has_all(command(node, &["status", "--user=secret"]).1) && has_all(node.log())
+        });
         assert!(
             http(&cluster.nodes[node], "/metrics")
                 .1

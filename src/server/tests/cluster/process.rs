@@ -79,6 +79,10 @@ impl Settings {
         for (flag, at) in [("--listen-resp", resp), ("--listen-peer", peer), ("--listen-http", http)] {
             command.args([flag, &at.to_string()]);
         }
+        if self.namespace.is_some() {
+            // The test is then a client of another machine.
+            command.arg("--protected-mode=no");
+        }
         if !self.join.is_empty() {
             let join: Vec<String> = self.join.iter().map(SocketAddr::to_string).collect();
             command.args(["--join", &join.join(",")]);

@@ -114,6 +114,8 @@ fn a_node_that_has_lost_its_disk_restores_first_or_reports_a_rival() {
         assert_eq!(node.ask(&["INCR", "orders"]), count);
         node.stop();
     }
+    // Only a node that has another store starts beside these backups.
+    Node::start(&scratch.path("empty"), &[]).stop();
     let empty = Node::start(&scratch.path("empty"), &restoring[..2]);
     empty.until(|status| status.to_string().contains("rival_history"));
     empty.stop();
@@ -151,7 +153,12 @@ fn a_restore_checks_its_key_before_it_copies() {
         assert!(restore(wrong, choice).sentence(2).contains("does not fit"));
         assert!(!std::path::Path::new(target).exists());
     }
-    assert!(restore(key, "--generation=1").sentence(0).contains("was not encrypted"));
+    let plain = ["restore", "--db", target, "--key-file", key, "--generation=1", backups];
+    for more in [&[][..], &["--until=now"]] {
+        assert!(esker(&[&plain[..], more].concat()).sentence(2).contains("is not encrypted"));
+    }
+    let accepted = esker(&[&plain[..], &["--encrypt-existing"]].concat());
+    assert!(accepted.sentence(0).contains("was not encrypted"));
 }
 
 #[test]

@@ -170,6 +170,11 @@ fn restricted_users_cannot_adopt() {
     let dir = scratch.path("first");
     assert_eq!(esker_with(&["load", "--db", &dir, "-"], b"a\t1\n").status, 0);
     let node = Node::start(&dir, &["--password", "secret"]);
+    for command in [&["status"][..], &["join", "--dry-run"], &["drain", "--dry-run"]] {
+        let refused = esker(&[&["cluster"], command, &["--at", &node.http]].concat());
+        assert!(refused.sentence(2).contains("ESKER_USER"), "{command:?}");
+    }
+    esker(&["cluster", "status", "--at", &node.http, "--user=secret"]).text(0);
     assert!(adopt(&node, &["default", "--alone"]).sentence(2).contains("--user"));
     let wrong = adopt(&node, &["default", "--alone", "--user", "wrong"]);
     let sentence = wrong.sentence(2);

@@ -102,6 +102,6 @@ fn an_import_is_encrypted_and_an_export_is_not() {
         encryption["has_plain_files"] == false && encryption["current_bytes"].as_u64() > Some(0),
         "{encryption}"
     );
-    run("export --to leveldb --db @db --key-file @old @exported").text(0);
+    run("export --to leveldb --db @db --key-file @old --accept-loss @exported").text(0);
     assert!(run("scan --db @exported").text(0) == run("scan --db @read/4").text(0));
 }

@@ -89,8 +89,10 @@ fn the_meaning_of_backslashes_and_quotes_is_detected() {
         assert_eq!(stored(format!("k\t{text}\n").as_bytes(), &[], word), format!("k\t{value}\n"), "{text}");
     }
     assert_eq!(stored(b"\"k\"\t\"two words\"\n", &[], "--raw"), "k\ttwo words\n");
-    assert_eq!(stored(b"key\tvalue\nx\t1\n", &[], "`key`"), "x\t1\n");
-    assert_eq!(stored(b"key\tvalue\nx\t1\n", &[], "--no-header if it is a pair"), "x\t1\n");
+    assert_eq!(stored(b"key\tvalue\na\t1\n", &[], "`key`"), "a\t1\n");
+    assert_eq!(stored(b"key\tvalue\na\t1\n", &[], "--no-header if it is a pair"), "a\t1\n");
+    // Its keys ascend, so it may be an export of an early release.
+    assert!(refused(b"key\tvalue\nx\t1\n", &[]).contains("--header or --no-header"));
     assert_eq!(stored(b"Export\nVALUE\tKEY\nv\tk\n", &[], "left out"), "k\tv\n");
     let export = stored(b"key\tvalue\nx\t1\n", &["--no-header"], "2 pairs");
     assert_eq!(export, "\\x6bey\tvalue\nx\t1\n");
@@ -159,7 +161,7 @@ fn csv_with_and_without_names() {
     assert_eq!(stored(b"k,\"say \"\"hi\"\"\nthere\"\n", &[], "CSV"), "k\tsay \"hi\"\\nthere\n");
     assert_eq!(stored(b"k,\"say \\\"hi\\\", you\"\n", &[], "CSV"), "k\tsay \"hi\", you\n");
     let people = b"id,name,city\n7,Ada,London\n8,Grace,\"New York\"\n";
-    assert!(refused(people, &[]).contains("there are 3 columns, `id`, `name`, `city`"));
+    assert!(refused(people, &["--header"]).contains("there are 3 columns, `id`, `name`, `city`"));
     assert_eq!(
         stored(people, &["--key", "name", "--value", "city"], "`city`"),
         "Ada\tLondon\nGrace\tNew York\n"
@@ -247,7 +249,11 @@ fn compressed_files_and_several() {
     let said: Vec<&str> = ended.err.lines().collect();
     assert!(said[0].ends_with("a.tsv.gz: 1 pairs from gzip, tab-separated text"), "{}", ended.err);
     assert!(said[1].contains("b.csv.zst: 1 pairs from zstd, CSV"), "{}", ended.err);
-    assert!(said[3].starts_with("loaded 3 pairs, ") && said[3].ends_with("from 3 files"), "{}", ended.err);
+    assert!(
+        said[3].starts_with("loaded 3 pairs, ") && said[3].contains("from 3 files; 1 of them"),
+        "{}",
+        ended.err
+    );
     // An invalid file is found before anything is stored.
     let (ended, stored) = load(&[("a.tsv", b"a\t1\n"), ("b.zip", b"PK\x03\x04\x14")], &[]);
     assert!(ended.sentence(2).contains("b.zip") && stored.is_empty(), "{}", ended.err);
@@ -335,4 +341,13 @@ fn a_node_takes_an_export() {
     stream.read_exact(&mut answers).unwrap();
     assert_eq!(&answers, b"+OK\r\n+OK\r\n");
     assert_eq!(node.ask(&["GET", "user/2"]), "two\nlines");
+}
+
+#[test]
+fn a_load_says_how_many_rows_replaced_an_earlier_one() {
+    let scratch = Scratch::new();
+    let file = scratch.path("orders.csv");
+    std::fs::write(&file, "customer,order,total\nc1,1,12\nc2,2,8\nc1,3,99\nc1,4,5\n").unwrap();
+    let loaded = esker(&["load", "--db", &scratch.db(), &file, "--key", "customer", "--json"]);
+    assert!(loaded.json(0)["replaced"] == 2 && loaded.err.contains("2 of them replaced"), "{}", loaded.err);
 }

@@ -2,7 +2,7 @@
 
 use crate::archive::{unpack, unpack_archive};
 use crate::node::Node;
-use crate::process::{Scratch, esker};
+use crate::process::{Scratch, esker, without_times};
 use esker::tools::{Backups, Until};
 use esker_cluster::store::Offline;
 use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
@@ -30,7 +30,8 @@ fn stores_of_0_1_0_open_whole() {
         let is_whole = |what: &str| {
             for (keyspace, content) in &keyspaces {
                 let ended = esker(&["scan", "--db", db, "--keyspace", keyspace]);
-                let found = ended.text(0);
+                // That release printed no expiry times.
+                let found = without_times(ended.text(0));
                 assert!(found == *content, "{db}, {keyspace}, {what}: {} lines", found.lines().count());
             }
         };

@@ -2,7 +2,7 @@
 //! refused.
 
 use crate::archive::unpack_archive;
-use crate::process::{Scratch, esker, picture};
+use crate::process::{Scratch, esker, picture, without_times};
 use esker::operator::{Append, MergeOperator};
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Background, Db, Env, Error, KeyspaceOptions, Readable, RepairOptions};
@@ -372,6 +372,30 @@ fn an_import_takes_only_a_free_place_and_a_resting_source() {
 }
 
 #[test]
+fn an_import_names_a_compaction_filter_that_it_would_not_run() {
+    let scratch = unpacked();
+    let source = &scratch.path(ROCKSDB);
+    let options = "[CFOptions \"default\"]\n  compaction_filter_factory=TtlCompactionFilterFactory\n";
+    fs::write(format!("{source}/OPTIONS-999999"), options).unwrap();
+    let import = ["import", source, "--db", &scratch.db()];
+    assert!(esker(&import).sentence(2).contains("`TtlCompactionFilterFactory`"));
+    assert!(!fs::exists(scratch.db()).unwrap());
+    esker(&[&import[..], &["--accept-loss"]].concat()).text(0);
+}
+
+#[test]
+fn the_share_of_one_member_is_not_exported_as_the_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("esker-v2.tar.zst", scratch.dir.path());
+    let (member, to) = (&scratch.path("cluster/n1"), &scratch.path("exported"));
+    for command in [&["export", "--to=rocksdb", to][..], &["scan", "--format=resp"]] {
+        let refused = esker(&[command, &["--db", member]].concat());
+        assert!(refused.status == 2 && refused.err.contains("only its share"), "{refused:?}");
+        esker(&[command, &["--db", member, "--accept-loss"]].concat()).text(0);
+    }
+}
+
+#[test]
 fn an_export_names_its_losses_first() {
     let scratch = Scratch::new();
     unpack_archive("esker-v2.tar.zst", scratch.dir.path());
@@ -387,12 +411,8 @@ fn an_export_names_its_losses_first() {
         let report = esker(&[&command[..], &["--accept-loss", "--json"]].concat()).json(0);
         for name in report["keyspaces"].as_array().unwrap() {
             let sorted = |db| {
-                std::collections::BTreeSet::from_iter(
-                    esker(&["scan", "--db", db, "--keyspace", name.as_str().unwrap()])
-                        .text(0)
-                        .lines()
-                        .map(str::to_owned),
-                )
+                let scan = esker(&["scan", "--db", db, "--keyspace", name.as_str().unwrap()]);
+                std::collections::BTreeSet::from_iter(without_times(scan.text(0)).lines().map(str::to_owned))
             };
             assert!(!sorted(to).is_empty() && sorted(to) == sorted(store), "{store} {name}");
         }

@@ -52,7 +52,16 @@ fn a_range_is_deleted_from_inclusive_to_exclusive() {
     esker(&["put", "--db", db, "user0", "x"]).text(0);
     esker(&["delete-range", "--db", db, "--prefix", "user/"]).text(0);
     assert_eq!(esker(&["scan", "--db", db, "--prefix", "user"]).text(0), "user0\tx\n");
+    for empty in [["--prefix", ""], ["", "z"], ["a", ""]] {
+        assert!(
+            esker(&[&["delete-range", "--db", db], &empty[..]].concat()).sentence(2).contains("is empty")
+        );
+    }
+    assert_eq!(esker(&["get", "--db", db, "user0"]).text(0), "x\n");
     esker(&["delete", "--db", db, "user0"]).text(0);
+    assert_ne!(esker(&["scan", "--db", db]).text(0), "");
+    esker(&["delete-range", "--db", db, "--all"]).text(0);
+    assert_eq!(esker(&["scan", "--db", db]).text(0), "");
 }
 
 #[test]

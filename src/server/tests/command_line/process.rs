@@ -130,3 +130,12 @@ pub(crate) fn file_of(dir: &str, wanted: impl Fn(&str) -> bool) -> PathBuf {
 pub(crate) fn data_set() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/unicode.tsv")
 }
+
+/// The output of `scan` without its expiry times.
+pub(crate) fn without_times(scan: &str) -> String {
+    let pairs = scan.lines().map(|line| match line.rsplit_once("\\@") {
+        Some((pair, millis)) if millis.len() >= 13 && millis.parse::<u64>().is_ok() => pair,
+        _ => line,
+    });
+    pairs.flat_map(|pair| [pair, "\n"]).collect()
+}

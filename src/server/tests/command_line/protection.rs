@@ -7,6 +7,7 @@ use esker::random::Random;
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -29,18 +30,106 @@ fn no_plain_store_is_created_in_silence() {
     let put = ["put", "--db", &scratch.db(), "k", "v"];
     assert!(esker(&[&put[..], &["--key-file", ""]].concat()).sentence(2).contains("--key-file"));
     assert!(!Path::new(&scratch.db()).exists());
-    assert!(with_variable(&put, b"key").sentence(0).contains("is not encrypted"));
-    assert_eq!(with_variable(&put, b"key").err, "");
+    assert!(with_variable(&put, b"").sentence(2).contains("--key-file"));
+    for misspelt in ["ESKER_KEYFILE", "ESKER_KEY", "ESKER_ENCRYPTION_KEY_FILE"] {
+        let ended = Ended::of(command(&put).env(misspelt, "key").output().unwrap());
+        assert!(ended.sentence(2).contains(misspelt));
+    }
+    assert!(!Path::new(&scratch.db()).exists());
+
+    let key = scratch.path("key");
+    fs::write(&key, Random::new(1).bytes(32)).unwrap();
+    with_variable(&put, key.as_bytes()).text(0);
+    let get = ["get", "--db", &scratch.db(), "k"];
+    assert!(esker(&get).sentence(2).contains("--key-file"));
+    assert_eq!(with_variable(&get, key.as_bytes()).text(0), "v\n");
 }
 
 #[test]
-fn a_node_with_unclear_options_starts_and_reports_them() {
+fn encrypt_leaves_no_plain_files_in_the_store() {
     let scratch = Scratch::with_pairs(b"k\tv\n");
-    let node = Node::start(&scratch.db(), &["--key-file=", "--backup-to=", "--backup-keep=7"]);
-    let status = node.http("GET", "/status");
-    for words in ["option_unclear", "is not encrypted", "no backup is made", "nothing is pruned"] {
-        assert!(status.contains(words), "{status}");
+    let (key, lost) = (scratch.path("key"), scratch.path("db/lost"));
+    fs::write(&key, Random::new(1).bytes(32)).unwrap();
+    fs::create_dir(&lost).and_then(|()| fs::write(format!("{lost}/000007.sst"), "plain")).unwrap();
+    let encrypt = ["encrypt", "--db", &scratch.db(), "--key-file", &key];
+    assert!(esker(&encrypt).sentence(2).contains("would stay plain"));
+    fs::remove_dir_all(&lost).unwrap();
+    esker(&encrypt).text(0);
+}
+
+#[test]
+fn what_commands_create_is_private() {
+    fn assert_private(path: &Path) {
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0, "{}", path.display());
+        path.read_dir().into_iter().flatten().for_each(|entry| assert_private(&entry.unwrap().path()));
     }
+    let scratch = Scratch::new();
+    let [db, backups, continuous, checkpoint, export, restored] =
+        &["db", "backups", "continuous", "checkpoint", "export", "restored"].map(|name| scratch.path(name));
+    esker(&["put", "--db", db, "k", "v"]).text(0);
+    Node::start(db, &["--backup-to", continuous]).stop();
+    esker(&["backup", "create", "--db", db, backups]).text(0);
+    esker(&["checkpoint", "--db", db, checkpoint]).text(0);
+    esker(&["export", "--to=rocksdb", "--db", db, export]).text(0);
+    esker(&["restore", "--db", restored, backups]).text(0);
+    for path in [db, backups, continuous, checkpoint, export, restored] {
+        assert_private(Path::new(path));
+    }
+}
+
+#[test]
+fn a_node_without_a_store_starts_empty_only_on_a_new_place() {
+    let scratch = Scratch::new();
+    let [above, place, empty] = &["backups", "backups/shop", "empty"].map(|name| scratch.path(name));
+    let refusal = |flags: &[&str]| {
+        let listen = ["--listen-resp=127.0.0.1:0", "--listen-peer=127.0.0.1:0", "--listen-http=127.0.0.1:0"];
+        let ended = esker(&[&["serve", "--data", empty], &listen[..], flags].concat());
+        assert!(ended.status == 2 && !Path::new(empty).join("CURRENT").exists(), "{ended:?}");
+        ended.err
+    };
+    fs::create_dir(above).unwrap();
+    assert!(refusal(&["--backup-to", place]).contains("mount it"));
+    fs::create_dir(place).unwrap();
+    let node = Node::start(&scratch.db(), &["--backup-to", place]);
+    // The first write creates a keyspace, so it gets a generation. The next one is only in the log.
+    assert_eq!(node.ask(&["SET", "balance", "0"]), "+OK");
+    node.until(|status| status["store"]["backup"]["lag_seconds"] == 0.0);
+    assert_eq!(node.ask(&["SET", "balance", "100"]), "+OK");
+    node.stop();
+    assert!(refusal(&["--backup-to", place]).contains("set `backup-restore`"));
+    for restore in ["--backup-restore=yes", "--backup-restore=no"] {
+        assert!(refusal(&["--backup-to", above, restore]).contains("it holds `shop`"));
+    }
+    assert!(refusal(&["--backup-to", &format!("{place}/below")]).contains("lies within the backups"));
+    assert!(refusal(&["--backup-to", empty]).contains("own directory"));
+
+    fs::remove_dir_all(format!("{place}/trails")).unwrap();
+    assert!(refusal(&["--backup-to", place, "--backup-restore=yes"]).contains("--accept-loss"));
+    assert!(esker(&["restore", "--db", empty, place]).sentence(2).contains("has lost the log"));
+    assert!(
+        esker(&["restore", "--db", empty, place, "--accept-loss"]).sentence(0).contains("has lost the log")
+    );
+}
+
+#[test]
+fn a_restore_passes_over_no_newer_backup_of_the_other_kind() {
+    let scratch = Scratch::new();
+    let (place, restored) = (&scratch.path("backups"), &scratch.path("restored"));
+    let node = Node::start(&scratch.db(), &[]);
+    node.ask(&["SET", "early", "v"]);
+    esker(&["cluster", "backup", place, "--at", &node.http]).text(0);
+    node.stop();
+    let node = Node::start(&scratch.db(), &["--backup-to", place]);
+    node.ask(&["SET", "later", "v"]);
+    node.stop();
+    assert!(esker(&["cluster", "restore", place, "--dry-run"]).sentence(2).contains("`--generation 1`"));
+    esker(&["cluster", "restore", place, "--dry-run", "--generation=1"]).text(0);
+
+    let node = Node::start(&scratch.db(), &[]);
+    node.ask(&["SET", "last", "v"]);
+    esker(&["cluster", "backup", place, "--at", &node.http]).text(0);
+    assert!(esker(&["restore", "--db", restored, place]).sentence(2).contains("is of a cluster"));
+    esker(&["restore", "--db", restored, place, "--history=2"]).text(0);
 }
 
 #[test]
@@ -59,7 +148,7 @@ fn a_key_in_the_place_of_its_file_is_not_shown() {
 
 #[test]
 fn a_node_whose_last_writes_are_not_backed_up_ends_with_an_error() {
-    let scratch = Scratch::new();
+    let scratch = Scratch::with_pairs(b"a\t1\n");
     let backups = &scratch.path("backups");
     fs::write(backups, "no directory").unwrap();
     let node = Node::start(&scratch.db(), &["--backup-to", backups, "--shutdown-timeout=1s"]);
@@ -74,7 +163,7 @@ fn a_node_whose_last_writes_are_not_backed_up_ends_with_an_error() {
 
 #[test]
 fn the_node_takes_no_more_writes_when_the_last_ones_are_sent() {
-    let scratch = Scratch::new();
+    let scratch = Scratch::with_pairs(b"a\t1\n");
     let backups = &scratch.path("backups");
     fs::create_dir(backups).unwrap();
     // The backup cannot finish while another process uses its directory.
@@ -126,6 +215,7 @@ fn the_catalog_of_an_encrypted_cluster_has_no_names() {
         assert!(restore.text(0).contains(line), "{}", restore.text(0));
     }
     node.stop();
-    esker(&["export", "--to=rocksdb", "--db", &scratch.db(), "--key-file", key, &scratch.path("out")])
-        .text(0);
+    let export = ["export", "--to=rocksdb", "--db", &scratch.db(), "--key-file", key, &scratch.path("out")];
+    assert!(esker(&export).sentence(2).contains("the export is not"));
+    esker(&[&export[..], &["--accept-loss"]].concat()).text(0);
 }

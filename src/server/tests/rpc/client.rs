@@ -7,6 +7,7 @@ use ::esker_server::rpc::proto::*;
 use esker::Slice;
 use esker_cluster::request::{Level::Quorum, Operation, Request};
 use esker_cluster::store::Change;
+use prost::Message as _;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 type Client = EskerClient<Channel>;
+type Written = Result<tonic::Response<WriteAnswer>, Status>;
 
 async fn connect(address: &str) -> Client {
     EskerClient::new(channel(address).await)
@@ -25,7 +27,7 @@ fn options() -> Option<Options> {
     Some(Options { timeout_ms: PATIENCE.as_millis() as u32, ..Options::default() })
 }
 
-async fn put(client: &mut Client, key: &str, value: &str, context: Option<Vec<u8>>) -> WriteAnswer {
+async fn put(client: &mut Client, key: &str, value: &str, context: Option<Vec<u8>>) -> Written {
     let request = PutRequest {
         key: key.to_owned().into(),
         value: value.to_owned().into(),
@@ -33,7 +35,7 @@ async fn put(client: &mut Client, key: &str, value: &str, context: Option<Vec<u8
         options: options(),
         ..PutRequest::default()
     };
-    client.put(request).await.expect("it is answered").into_inner()
+    client.put(request).await
 }
 
 async fn get(client: &mut Client, key: &str) -> Found {
@@ -44,18 +46,23 @@ async fn get(client: &mut Client, key: &str) -> Found {
     }
 }
 
-fn acknowledged(answer: WriteAnswer) -> Acknowledged {
-    match answer.outcome {
-        Some(write_answer::Outcome::Acknowledged(acknowledged)) => acknowledged,
-        other => panic!("{other:?}"),
-    }
+fn acknowledged(answer: Written) -> Acknowledged {
+    let outcome = answer.expect("it is acknowledged").into_inner().outcome;
+    let write_answer::Outcome::Acknowledged(acknowledged) = outcome.expect("an outcome");
+    acknowledged
 }
 
-fn rejected(answer: WriteAnswer) -> Rejected {
-    match answer.outcome {
-        Some(write_answer::Outcome::Rejected(rejected)) => rejected,
-        other => panic!("{other:?}"),
-    }
+/// The reason in the trailer of a call that has failed.
+pub(super) fn rejected<T: std::fmt::Debug>(answer: Result<T, Status>) -> Rejected {
+    let status = answer.expect_err("it is rejected");
+    let trailer = status.metadata().get_bin("esker-rejected-bin").unwrap_or_else(|| panic!("{status:?}"));
+    let rejected = Rejected::decode(trailer.to_bytes().expect("it is Base64")).expect("it is a message");
+    let code = match rejected.reason() {
+        rejected::Reason::Invalid | rejected::Reason::PairTooLarge => Code::InvalidArgument,
+        _ => Code::Unavailable,
+    };
+    assert_eq!((status.code(), status.message()), (code, rejected.why.as_str()));
+    rejected
 }
 
 fn values(found: &Found) -> Vec<String> {
@@ -87,7 +94,7 @@ async fn contexts_tell_what_a_write_replaces() {
         options: options(),
         ..DeleteRequest::default()
     };
-    acknowledged(two.delete(request).await.expect("it is answered").into_inner());
+    acknowledged(two.delete(request).await);
     let gone = get(&mut one, "cart").await;
     assert!(gone.versions.is_empty() && !gone.context.is_empty());
     let elsewhere = rejected(put(&mut one, "basket", "none", Some(gone.context.to_vec())).await);
@@ -146,20 +153,22 @@ async fn invalid_requests_are_rejected_and_expiries_are_returned() {
     assert_eq!(bad.reason(), rejected::Reason::Invalid);
     let base = PutRequest { key: "k".into(), value: "v".into(), options: options(), ..Default::default() };
     let elsewhere = PutRequest { keyspace: "nowhere".to_owned(), ..base.clone() };
-    let bad = rejected(client.put(elsewhere).await.expect("it is answered").into_inner());
+    let bad = rejected(client.put(elsewhere).await);
     assert!(bad.why.contains("nowhere"), "{bad:?}");
+    let endless = PutRequest { keyspace: "\u{1f600}".repeat(100_000), ..base.clone() };
+    assert_eq!(rejected(client.put(endless).await).why.chars().count(), 400);
     let (none, many) = ((Level::Count, 0), (Level::Quorum, 2));
     for (level, replicas) in [none, many] {
         let options = Some(Options { level: level.into(), replicas, ..Options::default() });
         let request = PutRequest { options, ..base.clone() };
-        let bad = rejected(client.put(request).await.expect("it is answered").into_inner());
+        let bad = rejected(client.put(request).await);
         assert_eq!(bad.reason(), rejected::Reason::Invalid, "{bad:?}");
     }
     let long = PutRequest { value: vec![0; 20_000].into(), ..base.clone() };
-    let bad = rejected(client.put(long).await.expect("it is answered").into_inner());
+    let bad = rejected(client.put(long).await);
     assert_eq!(bad.reason(), rejected::Reason::PairTooLarge, "{bad:?}");
     let passing = PutRequest { ttl_ms: Some(3_600_000), ..base };
-    acknowledged(client.put(passing).await.expect("it is answered").into_inner());
+    acknowledged(client.put(passing).await);
     let found = get(&mut client, "k").await;
     assert!(found.versions[0].expires_at_ms.is_some_and(|at| at > 1_600_000_000_000), "{found:?}");
     let status = client.status(StatusRequest {}).await.expect("it is answered").into_inner();
@@ -184,7 +193,7 @@ async fn clients_without_a_token_are_refused() {
     assert_eq!(refused.code(), Code::Unauthenticated);
     let mut call = tonic::Request::new(request);
     call.metadata_mut().insert("authorization", "Bearer secret".parse().expect("it is text"));
-    acknowledged(client.put(call).await.expect("it is answered").into_inner());
+    acknowledged(client.put(call).await);
     for member in members {
         member.stop().await;
     }
@@ -214,8 +223,8 @@ async fn a_header_carries_the_session_to_a_replica_that_missed_its_write() {
         options: at_one(30_000),
         ..PutRequest::default()
     };
-    let refused = one.put(in_session(put.clone(), "wrong")).await.expect("it is answered");
-    assert!(rejected(refused.into_inner()).why.contains("no session token"));
+    let refused = one.put(in_session(put.clone(), "wrong")).await;
+    assert!(rejected(refused).why.contains("no session token"));
     let written = one.put(in_session(put, "0")).await.expect("it is answered");
     let token = written.metadata().get("esker-session").expect("a token").to_str().expect("it is ASCII");
     drop(one);
@@ -226,10 +235,9 @@ async fn a_header_carries_the_session_to_a_replica_that_missed_its_write() {
     let two = connect(&stale.address).await;
     let read = async |token: &str| {
         let get = GetRequest { key: "key".into(), options: at_one(300), ..GetRequest::default() };
-        match two.clone().get(in_session(get, token)).await.expect("it is answered").into_inner().outcome {
-            Some(get_answer::Outcome::Found(found)) => Some(values(&found).concat()),
-            _ => None,
-        }
+        let answer = two.clone().get(in_session(get, token)).await.ok()?;
+        let get_answer::Outcome::Found(found) = answer.into_inner().outcome.expect("an outcome");
+        Some(values(&found).concat())
     };
     let first_answer = async |token: &str| loop {
         match read(token).await {
@@ -256,25 +264,23 @@ async fn a_redis_list_is_neither_read_nor_written_as_a_string() {
     let mut client = connect(&members[0].address).await;
     let forged =
         PutRequest { key: "q".into(), value: LIST.into(), options: options(), ..PutRequest::default() };
-    let why = rejected(client.put(forged).await.expect("it is answered").into_inner()).why;
+    let why = rejected(client.put(forged).await).why;
     assert!(why.contains("stored form of a list"), "{why}");
 
     let change = Change::Put { value: Slice::copy_from(LIST), expires_at: None };
     let operation = Operation::Write { key: Slice::copy_from(b"q"), change, context: None };
     members[0].handle.request(Request { operation, ..write("q", "", Quorum) }).await;
     let read = GetRequest { key: "q".into(), options: options(), ..GetRequest::default() };
-    let outcome = client.get(read).await.expect("it is answered").into_inner().outcome;
-    assert!(
-        matches!(&outcome, Some(get_answer::Outcome::Rejected(it)) if it.why.contains("LRANGE")),
-        "{outcome:?}"
-    );
+    assert!(rejected(client.get(read).await).why.contains("LRANGE"));
     for values in [true, false] {
         let scan = ScanRequest { values, options: options(), ..ScanRequest::default() };
         let mut pieces = client.scan(scan).await.expect("it is answered").into_inner();
-        match pieces.message().await.expect("a piece").and_then(|answer| answer.outcome) {
-            Some(scan_answer::Outcome::Rejected(it)) if values => assert!(it.why.contains("`q`"), "{it:?}"),
-            Some(scan_answer::Outcome::Piece(piece)) if !values => assert_eq!(piece.pairs.len(), 1),
-            other => panic!("{other:?}"),
+        let first = pieces.message().await;
+        if values {
+            assert!(rejected(first).why.contains("`q`"));
+        } else {
+            let outcome = first.expect("a piece").and_then(|answer| answer.outcome);
+            assert!(matches!(outcome, Some(scan_answer::Outcome::Piece(piece)) if piece.pairs.len() == 1));
         }
     }
     for member in members {

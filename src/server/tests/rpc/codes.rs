@@ -117,8 +117,7 @@ async fn every_call_ends_with_the_status_that_is_promised() {
     drop(read);
     // An unknown durability must not be replaced by the default.
     let options = Some(Options { durability: 77, ..Options::default() });
-    let refused = client.put(PutRequest { options, ..put(1) }).await.expect("it is answered").into_inner();
-    let Some(write_answer::Outcome::Rejected(refused)) = refused.outcome else { panic!("{refused:?}") };
+    let refused = super::client::rejected(client.put(PutRequest { options, ..put(1) }).await);
     assert_eq!(refused.reason(), rejected::Reason::Invalid, "{refused:?}");
     node.stop().await;
     drop(client);
@@ -150,8 +149,7 @@ async fn an_undecided_keyspace_is_not_ready_and_only_a_missing_one_is_invalid() 
     let mut client = EskerClient::new(channel(&founder.address).await);
     for (keyspace, reason) in [("new", rejected::Reason::NotReady), ("missing", rejected::Reason::Invalid)] {
         let put = PutRequest { keyspace: keyspace.to_owned(), ..PutRequest::default() };
-        let answer = client.put(put).await.expect("it is answered").into_inner();
-        let Some(write_answer::Outcome::Rejected(refused)) = answer.outcome else { panic!("{answer:?}") };
+        let refused = super::client::rejected(client.put(put).await);
         assert_eq!(refused.reason(), reason, "{refused:?}");
     }
     drop(client);

@@ -8,7 +8,7 @@ const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
 
 /// Starts a cache with room for 100 of the pairs that [`set`] writes.
 fn start(dir: &tempfile::TempDir, policy: &str) -> Server {
-    Server::start(dir, &["--maxmemory", "1m", "--maxmemory-policy", policy])
+    Server::start(dir, &["--maxmemory", "1m", "--maxmemory-policy", policy, "--durability=none"])
 }
 
 /// Writes a pair that counts as 10,000 bytes.
@@ -34,6 +34,8 @@ fn a_full_cache_refuses_writes_until_keys_are_deleted_and_keeps_nothing_over_a_r
     );
     client.play(&format!(
         "
+        CONFIG GET durability => [$durability, $none]
+        CONFIG GET appendfsync => [$appendfsync, $no]
         CONFIG GET maxmemory* => [$maxmemory, $1000000, $maxmemory-policy, $noeviction]
         SET new v => {OOM}
         INCR new => {OOM}
@@ -55,7 +57,7 @@ fn a_full_cache_refuses_writes_until_keys_are_deleted_and_keeps_nothing_over_a_r
     assert!(String::from_utf8_lossy(&adopted.stderr).contains("`maxmemory`"), "{adopted:?}");
     assert!(std::net::TcpStream::connect(server.peer).is_err());
     let (status, log) = server.stop();
-    assert!(status.success() && log.contains("lost when it stops"), "{log}");
+    assert!(status.success(), "{log}");
     start(&dir, "noeviction").client().play("SELECT 15 => +OK\nDBSIZE => :0");
 }
 
@@ -149,7 +151,8 @@ fn a_restore_and_a_large_transaction_are_refused_with_the_option_as_the_reason()
     assert!(cluster("backup", &source).status.success());
     // The cache does not serve the backup's keyspace. If it accepted the restore, the pairs would end up on
     // its disk.
-    let cache = Server::start(&dirs[1], &["--maxmemory", "16mb", "--databases", "other"]);
+    let cache =
+        Server::start(&dirs[1], &["--maxmemory", "16mb", "--durability=none", "--databases", "other"]);
     let restored = cluster("restore", &cache);
     assert!(String::from_utf8_lossy(&restored.stderr).contains("`maxmemory`"), "{restored:?}");
 
@@ -185,6 +188,6 @@ fn a_node_of_a_cluster_is_refused() {
     }
     let path = first.dir.clone();
     assert!(first.stop().0.success());
-    let sentence = refused(&path, &["--maxmemory", "1mb"]);
+    let sentence = refused(&path, &["--maxmemory", "1mb", "--durability=none"]);
     assert!(sentence.contains("belongs to a node of a cluster"), "{sentence}");
 }

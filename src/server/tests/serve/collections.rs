@@ -229,7 +229,7 @@ fn collections_with_scattered_changes_are_evicted_whole() {
 #[test]
 fn a_full_cache_can_be_drained() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(&dir, &["--maxmemory", "2mb"]);
+    let server = Server::start(&dir, &["--maxmemory", "2mb", "--durability=none"]);
     let mut client = server.client();
     fill(&mut client, 500);
     for size in [100_000, 1000, 0] {

@@ -20,7 +20,7 @@ fn every_type_is_shown_as_text_and_cut() {
     for (start, flags) in [
         (Server::start as fn(&_, &[&str]) -> Server, &[][..]),
         (Server::start_plain, &[]),
-        (Server::start, &["--maxmemory", "64MiB"]),
+        (Server::start, &["--maxmemory", "64MiB", "--durability=none"]),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let server = start(&dir, flags);
@@ -66,7 +66,7 @@ fn a_busy_collection_does_not_look_damaged() {
 #[test]
 fn a_full_cache_is_a_problem() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(&dir, &["--maxmemory", "16MiB"]);
+    let server = Server::start(&dir, &["--maxmemory", "16MiB", "--durability=none"]);
     assert_eq!(document(&server, "/status")["problems"], json!([]));
     assert!((0..100).any(|n| server.client().say(&format!("SETRANGE {n} 500000 x")).starts_with("-OOM")));
     assert_eq!(document(&server, "/status")["problems"][0]["kind"], "cache_full");
@@ -110,6 +110,40 @@ fn a_key_needs_the_right_to_read_it() {
     assert_eq!(["default:p", "ada:a", "ada:p"].map(statuses), [[200; 3], [403, 403, 200], [401; 3]]);
     assert_eq!(["/key?key=k", "/", "/console/main.js"].map(|path| get(server.http, path).0), [401, 200, 200]);
     assert!(get(server.http, "/metrics").1.contains("esker_auth_failures_total 3\n"));
+}
+
+#[test]
+fn with_passwords_only_unrestricted_users_see_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("esker.toml");
+    let user = "[[users]]\nname = 'ada'\npassword = 'a'\nkeyspaces = ['hers']\n";
+    std::fs::write(&file, format!("password = 'p'\ndatabases = ['payroll', 'hers']\n{user}")).unwrap();
+    let flags = ["--config", file.to_str().unwrap()];
+    let server = Server::start(&dir, &flags);
+    server.client().play("AUTH p => +OK\nSET k v => +OK");
+    // The metrics count tables by keyspace.
+    let data = server.dir.clone();
+    server.stop();
+    let mut compact = std::process::Command::new(env!("CARGO_BIN_EXE_esker"));
+    assert!(compact.args(["compact", "--db"]).arg(data).output().unwrap().status.success());
+    let server = Server::start(&dir, &flags);
+    let by = |login: &str, path: &str| {
+        let coded = base64::engine::general_purpose::STANDARD.encode(login);
+        ask(server.http, &format!("GET {path}"), &format!("Authorization: Basic {coded}\r\n"))
+    };
+    let views = ["/status", "/plan?change=join", "/forget?node=1"];
+    assert_eq!(views.map(|path| get(server.http, path).0), [401; 3]);
+    assert_eq!(views.map(|path| by("ada:a", path).0), [403; 3]);
+    for path in [&views[..], &["/readyz", "/safe-to-stop", "/metrics", "/keyspaces"]].concat() {
+        for (_, body) in [get(server.http, path), by("default:wrong", path), by("ada:a", path)] {
+            assert!(!body.contains("payroll") && !body.contains("127.0.0.1"), "{path}: {body}");
+        }
+    }
+    assert_eq!(["/readyz", "/safe-to-stop", "/metrics"].map(|path| get(server.http, path).0), [200; 3]);
+    assert_eq!(by("ada:a", "/keyspaces"), (200, "[\"hers\"]\n".to_owned()));
+    for path in ["/status", "/metrics"] {
+        assert!(by("default:p", path).1.contains("payroll"), "{path}");
+    }
 }
 
 #[test]

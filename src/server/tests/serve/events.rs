@@ -108,13 +108,41 @@ fn users_hear_only_of_their_keyspaces() {
         SPUBLISH c m => -NOPERM...
         CONFIG SET notify-keyspace-events KEA => -NOPERM...
         CLIENT ID => :1
-        PSUBSCRIBE * => [$psubscribe, $*, :1]",
+        PSUBSCRIBE __key* => [$psubscribe, $__key*, :1]",
     );
     cache.play("AUTH ada a => +OK\nCLIENT TRACKING ON BCAST REDIRECT 1 => +OK");
     admin.play("AUTH p => +OK\nSET secret 1 => +OK\nFLUSHDB => +OK\nSELECT 1 => +OK\nSET open 1 => +OK");
-    assert_eq!(ada.answer(), "[$pmessage, $*, $__keyspace@1__:open, $set]");
+    assert_eq!(ada.answer(), "[$pmessage, $__key*, $__keyspace@1__:open, $set]");
     assert_eq!(ada.answer(), invalidation("[$open]"));
     ada.play("PING => [$pong, $]");
+}
+
+#[test]
+fn restricted_users_have_only_the_channels_that_were_granted() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("esker.toml");
+    let users = "{name = 'ada', password = 'a', channels = ['jobs.*']}, {name = 'bob', password = 'b', read-only = true}";
+    std::fs::write(&file, format!("password = 'p'\nusers = [{users}]")).unwrap();
+    let server = Server::start(&dir, &["--config", file.to_str().unwrap()]);
+    let [mut ada, mut bob, mut admin, mut listener] = [(); 4].map(|()| server.client());
+    listener.play("AUTH p => +OK\nSUBSCRIBE secret => [$subscribe, $secret, :1]");
+    ada.play(
+        "AUTH ada a => +OK
+        PUBLISH secret m => -NOPERM...
+        SUBSCRIBE jobs.1 secret => -NOPERM...
+        SSUBSCRIBE secret => -NOPERM...
+        PSUBSCRIBE * => -NOPERM...
+        PUBSUB CHANNELS => []
+        PUBSUB NUMSUB secret => [$secret, :0]
+        PUBLISH jobs.1 m => :0
+        PSUBSCRIBE jobs.* => [$psubscribe, $jobs.*, :1]",
+    );
+    bob.play(
+        "AUTH bob b => +OK\nSUBSCRIBE jobs.1 => -NOPERM...\nPSUBSCRIBE __key* => [$psubscribe, $__key*, :1]",
+    );
+    admin.play("AUTH p => +OK\nPUBLISH __keys.of.others m => :1\nPUBLISH jobs.2 done => :1");
+    assert_eq!(ada.answer(), "[$pmessage, $jobs.*, $jobs.2, $done]");
+    bob.play("PING => [$pong, $]");
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn on_all(test: impl Fn(&[Server])) {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     test(&[Server::start(&dirs[0], &FLAGS)]);
     test(&[Server::start_plain(&dirs[1], &FLAGS)]);
-    test(&[Server::start(&dirs[2], &[&FLAGS[..], &["--maxmemory", "64MiB"]].concat())]);
+    test(&[Server::start(&dirs[2], &[&FLAGS[2..], &["--maxmemory", "64MiB", "--durability=none"]].concat())]);
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let nodes = two(&dirs, &[&FLAGS[..], &["--conflicts", "linearizable"]].concat());
     nodes.iter().for_each(|node| node.client().play("SET first write => +OK"));

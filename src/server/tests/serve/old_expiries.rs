@@ -14,7 +14,7 @@ const ANSWERS: &str = "
 /// Checks that `esker scan`, forwards and in reverse, warns with the number of printed pairs that have an
 /// expiry time.
 #[track_caller]
-fn assert_scan_warns(dir: &tempfile::TempDir) {
+fn assert_scan_has_times(dir: &tempfile::TempDir) {
     let scan = |flag| {
         let mut esker = Command::new(env!("CARGO_BIN_EXE_esker"));
         let output = esker.args(["scan", flag, "--db"]).arg(dir.path().join("db")).output().unwrap();
@@ -22,8 +22,8 @@ fn assert_scan_warns(dir: &tempfile::TempDir) {
         [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap())
     };
     for [out, err] in [scan("--limit=9"), scan("--reverse")] {
-        assert!(out.lines().count() == 2 && out.contains("later\tlater\n"), "{out}");
-        assert!(err.contains("expiry times of 1 of its pairs") && err.contains("`esker backup`"), "{err}");
+        assert!(out.lines().count() == 2 && out.contains("later\tlater\\@4102444800123\n"), "{out}");
+        assert_eq!(err, "");
     }
     assert_eq!(scan("--prefix=lasting"), ["lasting\tlasting\n", ""]);
 }
@@ -38,7 +38,7 @@ fn old_expiries_survive_the_upgrade_a_kill_and_an_adoption() {
     old.put("gone", 1u64.to_le_bytes()).unwrap();
     db.close().unwrap();
 
-    assert_scan_warns(&dir);
+    assert_scan_has_times(&dir);
 
     let server = Server::start(&dir, &[]);
     server.client().play(ANSWERS);
@@ -46,7 +46,7 @@ fn old_expiries_survive_the_upgrade_a_kill_and_an_adoption() {
     let db = Db::builder().read_only(true).open(&path).unwrap();
     assert!(db.keyspace("default.expiry").is_err() && db.get_expiring("later").unwrap().unwrap().1.is_some());
     db.close().unwrap();
-    assert_scan_warns(&dir);
+    assert_scan_has_times(&dir);
 
     let server = Server::start(&dir, &[]);
     server.client().play(ANSWERS);
@@ -57,5 +57,5 @@ fn old_expiries_survive_the_upgrade_a_kill_and_an_adoption() {
     server.client().play(ANSWERS);
     server.client().play("EK.GET later => [...");
     server.kill();
-    assert_scan_warns(&dir);
+    assert_scan_has_times(&dir);
 }

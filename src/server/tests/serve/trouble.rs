@@ -170,13 +170,13 @@ fn clients_share_a_memory_limit() {
 }
 
 #[test]
-fn a_node_without_a_password_warns() {
+fn warnings_are_in_the_log_and_in_the_status() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(&dir, &["--password", ""]);
+    let server = Server::start(&dir, &["--maxmemory-policy", "allkeys-lru"]);
     let status: serde_json::Value = serde_json::from_str(&get(server.http, "/status").unwrap().1).unwrap();
     // The server also warns of the variables that set the depth of these tests.
     let mut warnings = status["warnings"].as_array().unwrap().iter().filter_map(|warning| warning.as_str());
-    let warning = warnings.find(|warning| warning.contains("`password` is empty"));
+    let warning = warnings.find(|warning| warning.contains("nothing is evicted"));
     let warning = warning.unwrap_or_else(|| panic!("{status}"));
     assert!(server.stop().1.contains(warning));
 }

@@ -3,6 +3,7 @@
 use super::super::Malformed;
 use super::super::escape::{Dialect, NULL, ends_in_backslash, unescape, unescape_into};
 use super::super::plain_text::is_plain;
+use super::super::tsv::ends_with_expiry;
 
 /// What the cells of a file show about its backslashes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,7 +33,9 @@ impl Backslashes {
                 continue;
             }
             self.are_seen = true;
-            if is_plain(cell) {
+            if ends_with_expiry(cell) {
+                self.escaped += 1;
+            } else if is_plain(cell) {
                 self.plain += 1;
             } else if unescape(cell).is_ok() {
                 self.escaped += 1;

@@ -2,7 +2,9 @@
 
 use super::super::Malformed;
 use super::super::escape::escaped;
-use super::{MAX_CELLS, list};
+use super::super::jsonl::EXPIRY;
+use super::super::tsv::expiry_of;
+use super::{Details, MAX_CELLS, list};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
@@ -17,13 +19,13 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// Puts the pair of an object into `key` and `value`. Returns whether the value was null.
+    /// Puts the pair of an object into `key` and `value`.
     pub(super) fn read(
         &self,
         text: &[u8],
         key: &mut Vec<u8>,
         value: &mut Vec<u8>,
-    ) -> Result<bool, Malformed> {
+    ) -> Result<Details, Malformed> {
         let text = std::str::from_utf8(text).map_err(|_| {
             Malformed::new(
                 "the text is not UTF-8, and JSON cannot hold other bytes; name its encoding, such as `--encoding windows-1252`",
@@ -48,13 +50,14 @@ impl Fields {
         if push(object.one(key_name)?, key)? {
             return Err(Malformed::new(format!("the key `{}` is null", escaped(key_name.as_bytes()))));
         }
-        match &self.value {
-            Some(name) => push(object.one(name)?, value),
+        let is_null = match &self.value {
+            Some(name) => push(object.one(name)?, value)?,
             None => {
                 push_json(text, value);
-                Ok(false)
+                false
             }
-        }
+        };
+        Ok(Details { is_null, expires_at: object.expiry()? })
     }
 }
 
@@ -114,8 +117,8 @@ impl Object<'_> {
 
     /// Reads an object in Esker's own layout, with the fields `key` and `value` or their `_b64` variants.
     /// Rejects other fields, so that no data is dropped unnoticed.
-    fn read_own(&self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<bool, Malformed> {
-        const OWN: [&str; 4] = ["key", "key_b64", "value", "value_b64"];
+    fn read_own(&self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<Details, Malformed> {
+        const OWN: [&str; 5] = ["key", "key_b64", "value", "value_b64", EXPIRY];
         if let Some((other, _)) = self.0.iter().find(|(name, _)| !OWN.contains(&name.as_str())) {
             return Err(Malformed::new(format!(
                 "{} is neither `key` nor `value`, and the fields are {}; choose with `--key FIELD` and `--value FIELD`, or with \
@@ -127,7 +130,17 @@ impl Object<'_> {
         if self.read_either("key", key)? {
             return Err(Malformed::new("the key is null"));
         }
-        self.read_either("value", value)
+        Ok(Details { is_null: self.read_either("value", value)?, expires_at: self.expiry()? })
+    }
+
+    /// Refuses a time in seconds, which would lie in 1970 and remove the pair.
+    fn expiry(&self) -> Result<Option<u64>, Malformed> {
+        let Some(text) = self.find(EXPIRY)?.map(RawValue::get).filter(|text| *text != "null") else {
+            return Ok(None);
+        };
+        let no_time =
+            || Malformed::new(format!("`{EXPIRY}` must be milliseconds since 1970, with 13 digits"));
+        expiry_of(text.as_bytes()).map(Some).ok_or_else(no_time)
     }
 
     /// Reads a field, or its base64 variant.

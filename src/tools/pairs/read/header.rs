@@ -1,8 +1,8 @@
 //! Finds the header of a table: the row that has the names of the columns.
 //!
-//! A row with the names `key` and `value` is the header, whatever follows it. `scan` writes such a pair with
-//! an escape. Other names are guessed, except in the output of `scan`, which is recognised by its form and by
-//! the order of its keys.
+//! A row with the names `key` and `value` is the header. `scan` writes such a pair with an escape. Other rows
+//! that look like names may be pairs too, as `ID,Idaho` is, so the user is asked. The output of `scan` has no
+//! header, and is recognised by its form and by the order of its keys.
 
 use super::super::Malformed;
 use super::super::column_names::{KEY_AND_VALUE, is_called, is_known_name};
@@ -33,7 +33,9 @@ pub(super) fn find(trial: &Trial, choices: &Choices) -> Result<Header, Malformed
         return Ok(Header::At(named.unwrap_or(0)));
     }
     match named {
-        Some(at) if may_be_below_pairs(trial, choices, at) => Err(question(&trial.head[at])),
+        Some(at) if may_be_exported(trial, choices, at) || may_be_below_pairs(trial, choices, at) => {
+            Err(question(&trial.head[at]))
+        }
         Some(at) => Ok(Header::At(at)),
         None => guess(trial, choices),
     }
@@ -55,21 +57,27 @@ pub(super) fn row_with_names(rows: &[Row], choices: &Choices) -> Option<usize> {
     })
 }
 
+/// Whether the file may be an export in which row `at` is a pair. Releases up to 0.1.2 wrote the two names
+/// without an escape.
+fn may_be_exported(trial: &Trial, choices: &Choices, at: usize) -> bool {
+    trial.has_form_of_export()
+        && trial.head.iter().all(|row| row.ends.len() == 2)
+        && (at > 0 || trial.head[at].cells().eq(KEY_AND_VALUE.map(str::as_bytes)))
+        && matches!(order(&trial.head, choices), Order::Ascending)
+}
+
 /// Whether the rows above row `at` may be pairs rather than titles. To skip them would then lose data.
 fn may_be_below_pairs(trial: &Trial, choices: &Choices, at: usize) -> bool {
     let (above, width) = (&trial.head[..at], trial.head[at].width());
     let is_filled = |row: &Row| row.width() == width;
-    // Releases up to 0.1.2 exported the two names without an escape.
-    let is_export = trial.has_form_of_export();
     // Empty cells pad a title. But in an export, or in columns that were chosen by number, they may be empty
     // values.
-    let may_be_pair = |row: &Row| (is_export || choices.has_columns()) && row.ends.len() == width;
-    let are_sorted_keys = is_export && at > 1 && matches!(order(&trial.head, choices), Order::Ascending);
-    (are_sorted_keys || above.iter().any(is_filled))
-        && above.iter().all(|row| is_filled(row) || may_be_pair(row))
+    let may_be_pair =
+        |row: &Row| (trial.has_form_of_export() || choices.has_columns()) && row.ends.len() == width;
+    above.iter().any(is_filled) && above.iter().all(|row| is_filled(row) || may_be_pair(row))
 }
 
-/// Judges by its looks whether the first row is a header.
+/// Asks if the first row looks like a header.
 fn guess(trial: &Trial, choices: &Choices) -> Result<Header, Malformed> {
     let (rows, first) = (&trial.head[..], &trial.head[0]);
     let are_words = !first.has_escapes && first.cells().take(first.width()).all(is_word);
@@ -97,13 +105,7 @@ fn guess(trial: &Trial, choices: &Choices) -> Result<Header, Malformed> {
             && !has_digit(cell)
             && 4 * below(at).filter(|cell| has_digit(cell)).count() > 3 * below(at).count()
     });
-    if has_name && are_words && !first.cell(0).is_some_and(has_digit) {
-        Ok(Header::At(0))
-    } else if (has_name || is_above_numbers) && !first.cells().any(is_number) {
-        Err(question(first))
-    } else {
-        pair
-    }
+    if (has_name || is_above_numbers) && !first.cells().any(is_number) { Err(question(first)) } else { pair }
 }
 
 fn question(row: &Row) -> Malformed {

@@ -218,6 +218,14 @@ pub struct Reader<'a> {
     text: Text<'a>,
     records: Records,
     nulls: u64,
+    expires_at: Option<u64>,
+}
+
+/// What a row or an object says besides its key and value.
+#[derive(Clone, Copy, Debug)]
+struct Details {
+    is_null: bool,
+    expires_at: Option<u64>,
 }
 
 enum Records {
@@ -240,7 +248,7 @@ impl<'a> Reader<'a> {
                 Fields { key: choices.key.clone(), value: choices.value.clone() },
             ),
         };
-        Ok(Reader { text, records, nulls: 0 })
+        Ok(Reader { text, records, nulls: 0, expires_at: None })
     }
 
     /// Puts the next pair into `key` and `value`, or returns why it is invalid. `None` if no complete pair
@@ -249,13 +257,21 @@ impl<'a> Reader<'a> {
         key.clear();
         value.clear();
         let input = &mut self.text.input;
-        let is_null = match &mut self.records {
+        let details = match &mut self.records {
             Records::Table(table) => table.next(input, key, value)?,
             Records::Objects(objects, fields) => {
                 objects.next(input)?.and_then(|()| fields.read(&objects.text, key, value))
             }
         };
-        Some(is_null.map(|is_null| self.nulls += u64::from(is_null)))
+        Some(details.map(|Details { is_null, expires_at }| {
+            self.nulls += u64::from(is_null);
+            self.expires_at = expires_at;
+        }))
+    }
+
+    /// When the last pair expires, in milliseconds since 1970.
+    pub fn expires_at(&self) -> Option<u64> {
+        self.expires_at
     }
 
     /// Reads more input after [`Reader::next`] has returned `None`, and blocks if there is none yet. Returns

@@ -8,6 +8,7 @@ use super::super::escape::{Dialect, NULL, unescape_first};
 use super::backslashes::Backslashes;
 use super::input::Input;
 use super::{MAX_CELLS, MAX_PAIR, grow};
+use crate::pairs::tsv::expiry_of;
 use std::io::BufRead as _;
 
 /// One way to read a table.
@@ -55,6 +56,8 @@ pub(super) struct Row {
     pub(super) line: u64,
     /// Whether an escape was decoded in it.
     pub(super) has_escapes: bool,
+    /// Where in `text` the last `\@` of a value stands, as `@`. An expiry time may follow it.
+    pub(super) expiry_mark: Option<usize>,
     pub(super) is_not_utf8: bool,
     /// Whether the row is not UTF-8 and has control characters, so that it is no text in any encoding.
     pub(super) is_binary: bool,
@@ -218,6 +221,7 @@ impl Rows {
             self.row.text.clear();
             self.row.ends.clear();
             self.row.has_escapes = false;
+            self.row.expiry_mark = None;
             (self.row.line, self.row.is_not_utf8, self.row.is_binary) = (self.lines + 1, false, false);
             self.state = ParserState::BeforeCell;
         }
@@ -287,6 +291,14 @@ impl Rows {
     fn mark(&mut self, text: &[u8]) -> usize {
         match (text, self.style.escapes) {
             ([b'\\'], Escapes::Of(Dialect::Dump)) => return 2,
+            ([b'\\', b'@', ..], Escapes::Of(_)) if self.style.is_pair && !self.row.ends.is_empty() => {
+                self.row.expiry_mark = Some(self.row.text.len());
+                if self.style.escapes == Escapes::Of(Dialect::Own) && expiry_of(&text[2..]).is_none() {
+                    self.fail("`\\@` stands only before the expiry time at the end of a line; write a backslash as `\\\\`, or pass --raw if backslashes are text".to_owned());
+                }
+                self.push(b"@");
+                return 2;
+            }
             ([b'\\', ..], Escapes::Of(dialect)) => match unescape_first(text, dialect) {
                 Ok((byte, len)) => {
                     self.row.has_escapes = true;

@@ -2,12 +2,13 @@
 
 use super::super::Malformed;
 use super::super::escape::Dialect;
+use super::super::tsv::expiry_of;
 use super::columns::Columns;
 use super::header::{self, Header};
 use super::input::Input;
 use super::rows::{Cell, Escapes, Row, Rows, Style};
 use super::trial::Trial;
-use super::{Charset, Choices, MAX_PAIR, grow};
+use super::{Charset, Choices, Details, MAX_PAIR, grow};
 
 /// How a table is read.
 #[derive(Clone, Debug)]
@@ -62,13 +63,13 @@ impl Table {
         Table { layout, rows, has_kept_quotes: false, has_empty_key: false, has_kept_bytes: false }
     }
 
-    /// Reads the next pair, if it has arrived. Returns whether its value is NULL.
+    /// Reads the next pair, if it has arrived.
     pub(super) fn next(
         &mut self,
         input: &mut Input<'_>,
         key: &mut Vec<u8>,
         value: &mut Vec<u8>,
-    ) -> Option<Result<bool, Malformed>> {
+    ) -> Option<Result<Details, Malformed>> {
         loop {
             let read = self.rows.next(input)?;
             let row = &self.rows.row;
@@ -79,7 +80,7 @@ impl Table {
         }
     }
 
-    fn pair(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<bool, Malformed> {
+    fn pair(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<Details, Malformed> {
         let (row, style) = (&self.rows.row, self.rows.style);
         if row.is_not_utf8 {
             self.layout.keeps_bytes |= row.is_binary && style.separator == b'\t';
@@ -91,19 +92,23 @@ impl Table {
             }
             self.has_kept_bytes = true;
         }
-        let is_null = match (&self.layout.columns, row.cell(0), row.cell(1)) {
-            (Some(columns), ..) => columns.pair(row, key, value)?,
-            (None, Some(left), Some(right)) => {
+        let details = match (&self.layout.columns, row.cell(0), row.cell(1)) {
+            (Some(columns), ..) => Details { is_null: columns.pair(row, key, value)?, expires_at: None },
+            (None, Some(left), Some(mut right)) => {
                 let is_null = row.ends[1].1 == Cell::Null;
+                let timed = row.expiry_mark.and_then(|at| Some((at, expiry_of(row.text.get(at + 1..)?)?)));
+                if let Some((mark, _)) = timed {
+                    right = &right[..mark - left.len()];
+                }
                 grow(key, left, MAX_PAIR)?;
                 grow(value, if is_null { b"" } else { right }, MAX_PAIR)?;
-                is_null
+                Details { is_null, expires_at: timed.map(|(_, millis)| millis) }
             }
             (None, ..) => return Err(no_tab(row)),
         };
         self.has_empty_key |= key.is_empty();
         self.has_kept_quotes |= !style.has_quotes && matches!(value[..], [b'"', .., b'"']);
-        Ok(is_null)
+        Ok(details)
     }
 
     /// The name of the format unless it is the default one, and notes on what could be read differently.

@@ -88,7 +88,9 @@ fn all_separators_follow_the_same_rules() {
     for (text, options, expected) in [
         ("key~value\na~x\nb~y\n", "", "a=x b=y"),
         ("value~more~Key\n1~x~a\n", "", "a=1"),
-        ("name~key\nx~a\nz~c\ny~b\nw~d\n", "", "a=x c=z b=y d=w"),
+        ("name~key\nx~a\nz~c\ny~b\nw~d\n", "header=yes", "a=x c=z b=y d=w"),
+        ("lock~key\nsea~ship\nant~hill\n", "", ASKS_HEADER),
+        ("ID~Idaho\nAL~Alabama\nTX~Texas\n", "", ASKS_HEADER),
         ("key~value\na~1\n", "header=no", "key=value a=1"),
         ("name~city\na~x\n", "header=yes", "a=x"),
         ("Report~\nof May\nkey~value~\na~1~\n~~\n", "", "a=1"),
@@ -118,9 +120,10 @@ fn all_separators_follow_the_same_rules() {
             "",
             "a=x <3: there are 3…> <4: there is no column 2…> <5: the key is empty> d=y",
         ),
-        (people, "", "<…there are 3 columns, `id`, `name`, `city`; choose…>"),
+        (people, "", ASKS_HEADER),
+        (people, "header=yes", "<…there are 3 columns, `id`, `name`, `city`; choose…>"),
         (people, "key=ID value=city", "7=London 8="),
-        (people, "key=1 value=2", "7=Ada 8=Grace"),
+        (people, "key=1 value=2 header=yes", "7=Ada 8=Grace"),
         (
             people,
             "key=id",
@@ -139,7 +142,7 @@ fn all_separators_follow_the_same_rules() {
 }
 
 #[test]
-fn key_and_value_are_a_header_whatever_follows() {
+fn key_and_value_are_a_header_unless_the_file_may_be_an_export() {
     let bodies: [&[&str]; 5] = [&[], &["x"], &["x", "y", "z"], &["c", "b", "a"], &["m", "z", "a"]];
     for title in
         ["", "\u{feff}", "Report\n", "Report, May\n\n", "\u{feff}Report~\n~\n", "A\nB\nC\nDate~May\n"]
@@ -153,6 +156,17 @@ fn key_and_value_are_a_header_whatever_follows() {
                 let expected = Vec::from_iter(keys.iter().map(|key| format!("{key}=value"))).join(" ");
                 for (separator, end) in [("\t", "\n"), ("\t", "\r\n"), (";", "\n")] {
                     let text = format!("{title}{names}\n{rows}").replace('~', separator).replace('\n', end);
+                    // That may be an export of 0.1.2, whose keys ascend.
+                    let may_be_pair = match title {
+                        "" | "\u{feff}" => names == "key~value",
+                        _ => title.ends_with("~\n~\n"),
+                    };
+                    let lines = text.trim_start_matches('\u{feff}').lines();
+                    let keys = lines.filter_map(|line| line.split('\t').next()).filter(|key| !key.is_empty());
+                    if may_be_pair && (separator, end) == ("\t", "\n") && keys.is_sorted() {
+                        check(&text, "", ASKS_HEADER);
+                        continue;
+                    }
                     check(&text, "", &expected);
                     let stream = Reader::open(Trickle(text.as_bytes()), None, &Choices::default());
                     assert_eq!(shown(stream), expected, "{text:?} as a stream");
@@ -160,7 +174,7 @@ fn key_and_value_are_a_header_whatever_follows() {
             }
         }
     }
-    check("Report\t\nkey\tvalue\nx\t1\n", "key=2 value=1", "1=x");
+    check("Report\t\nkey\tvalue\na\t1\n", "key=2 value=1", "1=a");
     check("1,key,value\n2,a,b\n", "key=1 value=3", "1=value 2=b");
 }
 
@@ -201,7 +215,8 @@ fn two_readings_get_a_question() {
         ("a;1,5\nb;2,5\n", "", "<…--separator…>"),
         ("id;net,gross\na;1,5\n", "header=yes", "a=1,5"),
         ("a:1\n", "separator=:", "a=1"),
-        ("id\tpath\r\n1\tdir\\new\r\n", "", "<…--escaped or --raw…>"),
+        ("a\t\nkey\tvalue\nzebra\tstriped\n", "", ASKS_HEADER),
+        ("id\tpath\r\n1\tdir\\new\r\n", "header=yes", "<…--escaped or --raw…>"),
         ("a\t\"Miller, Jim\"\r\n", "", "<…--quoted…>"),
         ("a\t\nb\t1\nkey\tvalue\n", "", ASKS_HEADER),
         ("a\t\nb\t\nkey\tvalue\nz\t1\n", "", ASKS_HEADER),
@@ -209,7 +224,7 @@ fn two_readings_get_a_question() {
         // Only one reading fits these.
         ("key,value\na,x\ty\n", "", "a=x\\ty"),
         ("{3F25-04E0},x\n{3F25-04E1},y\n", "", "{3F25-04E0}=x {3F25-04E1}=y"),
-        ("id\ttitle\r\n1\t\"Big\" Joe\r\n", "", "1=\"Big\" Joe"),
+        ("id\ttitle\r\n1\t\"Big\" Joe\r\n", "header=yes", "1=\"Big\" Joe"),
         ("a,\"Big\" Joe\nb,y\n", "", "<1: text follows the closing quote…> b=y"),
         ("a\t\"x\ny\"\rb\tz\r", "", "a=x\\ny b=z"),
     ] {
@@ -261,9 +276,9 @@ fn json_is_read_to_its_end() {
 fn a_stream_follows_the_rules_after_its_beginning() {
     let rows = "1\tx\n3\tx\n".repeat(6);
     for (text, end) in [
-        (format!("id\tname\n{rows}2\t\"Anna\r\nBerg\"\r\n"), r"2=Anna\r\nBerg"),
+        (format!("key\tvalue\n{rows}2\t\"Anna\r\nBerg\"\r\n"), r"2=Anna\r\nBerg"),
         (
-            format!("id\tname\n{rows}2\tdir\\new\n"),
+            format!("key\tvalue\n{rows}2\tdir\\new\n"),
             "<14: backslashes may be escapes or text; choose with --escaped or --raw>",
         ),
         (format!("{rows}2\tC:\\temp\\new\n"), r"2=C:\\temp\\new"),

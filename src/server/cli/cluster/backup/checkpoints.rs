@@ -128,7 +128,7 @@ impl Drop for Checkpoint {
 
 /// Returns the members of the cluster, if it is fit for a backup.
 pub(super) fn members(login: &Login, leniency: Leniency) -> Result<Vec<(NodeId, Remote)>, Failure> {
-    let node = &login.at.status()?["node"];
+    let node = &login.status()?["node"];
     if let Some(change) = node["ring_change"].as_str()
         && leniency != Leniency::Forced
     {

@@ -49,6 +49,9 @@ pub(crate) struct Restore {
     /// Only verify the backup, and count the keys that would be restored. Needs no cluster.
     #[arg(long)]
     dry_run: bool,
+    /// Restore a backup that was made without some nodes, and may lack writes.
+    #[arg(long)]
+    accept_loss: bool,
     /// Give up an unfinished restore. The cluster serves clients again, with the keys that it has got so far.
     #[arg(long, conflicts_with_all = ["dry_run", "generation", "source"])]
     abandon: bool,
@@ -60,12 +63,12 @@ pub(crate) struct Restore {
 impl Restore {
     pub(crate) fn run(&self) -> RunResult {
         let Some(source) = &self.source else {
-            Members::of(&self.login)?.end()?;
+            Members::of(&self.login)?.abandon()?;
             return finish_with("no restore is under way any more");
         };
         if !self.dry_run {
             // Detect a wrong address now, because reading the backup may take a long time.
-            self.login.at.status()?;
+            self.login.status()?;
         }
         let source = match Source::open(source, self.generation, &self.keys)? {
             Ok(source) => source,
@@ -78,7 +81,7 @@ impl Restore {
                 return Ok(Outcome::Negative);
             }
         };
-        introduce(&source);
+        self.introduce(&source)?;
         let contents = Contents::of(&source.cluster, &source.stores)?;
         let parts = contents.parts()?;
         if self.dry_run {
@@ -93,7 +96,8 @@ impl Restore {
             keyspaces: parts.iter().map(|part| part.name.clone()).collect(),
         };
         let announcement = serde_json::to_vec(&announcement).map_err(|error| error.to_string())?;
-        let upload = Upload::begin(Remote::new(&self.login, None)?, &announcement)?;
+        let is_marked = Members::of(&self.login)?.have_mark(&announcement)?;
+        let upload = Upload::begin(Remote::new(&self.login, None)?, &announcement, is_marked)?;
         self.restore(upload, &announcement, &contents, &parts).map_err(|failure| {
             failure.reworded(|why| {
                 format!("{why}. The restore is not complete: run the same command again to continue")
@@ -101,11 +105,28 @@ impl Restore {
         })
     }
 
+    /// Says which backup this is. Fails if it may lack writes, unless the user accepts that.
+    fn introduce(&self, Source { name, cluster, .. }: &Source) -> Result<(), Failure> {
+        let mut losses = cluster.losses();
+        for node in cluster.missing() {
+            losses.push(format!("it was made without the node {node}, and lacks what only that had"));
+        }
+        if !losses.is_empty() && !self.accept_loss {
+            return Err(Failure::new(format!(
+                "{name} is not whole: {}; choose another with --generation, or pass --accept-loss",
+                losses.join("; ")
+            )));
+        }
+        say(&format!("note: this is {name}"));
+        losses.iter().for_each(|loss| say(&format!("warning: {loss}")));
+        Ok(())
+    }
+
     /// Whether all members run 0.1.3 or later. Waits some seconds before it says no.
     fn is_cluster_upgraded(&self) -> Result<bool, Failure> {
         let began = Instant::now();
         loop {
-            match self.login.at.status()?["is_upgraded"].as_bool() {
+            match self.login.status()?["is_upgraded"].as_bool() {
                 Some(false) if began.elapsed() < ANNOUNCED_WITHIN => std::thread::sleep(ANNOUNCEMENT_POLL),
                 said => return Ok(said == Some(true)),
             }
@@ -120,14 +141,14 @@ impl Restore {
         parts: &[Part],
     ) -> RunResult {
         let members = Members::of(&self.login)?;
-        members.begin(announced)?;
+        let untold = members.begin(announced)?;
         parts.iter().try_for_each(|part| upload.set_up(part))?;
         for part in parts {
             let keys = upload.write(&part.name, contents.pairs(part)?)?;
             // Continue the restore even if standard output is closed.
             let _ = print_line(part.summary(keys));
         }
-        members.end()?;
+        members.end(&untold)?;
         match upload.left_out + contents.damaged.get() {
             0 => finish_with("the restore is complete"),
             left_out => {
@@ -163,15 +184,6 @@ fn has_new_collections(source: &Source) -> Result<bool, Failure> {
         }
     }
     Ok(false)
-}
-
-/// Says which backup this is, and what it lacks.
-fn introduce(Source { name, cluster, .. }: &Source) {
-    say(&format!("note: this is {name}"));
-    for node in cluster.missing() {
-        say(&format!("note: the backup was made without the node {node}, and lacks what only it had"));
-    }
-    cluster.losses().iter().for_each(|loss| say(&format!("warning: {loss}")));
 }
 
 fn count(contents: &Contents, parts: &[Part]) -> RunResult {

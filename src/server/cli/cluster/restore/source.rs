@@ -132,8 +132,7 @@ fn reader(builder: Builder) -> Builder {
     builder.read_only(true).memory_budget(STORE_MEMORY)
 }
 
-/// The newest generation of a cluster. If that may lack acknowledged writes and there are others, the
-/// operator must choose.
+/// The newest generation of a cluster, unless another one may be meant.
 fn newest(backups: &Backups, path: &Path) -> Result<Generation, Failure> {
     let generations = generations::all(backups)?.rev();
     let mut of_clusters =
@@ -145,17 +144,33 @@ fn newest(backups: &Backups, path: &Path) -> Result<Generation, Failure> {
         )));
     };
     let older = Vec::from_iter(of_clusters);
-    for error in older.iter().filter_map(|read| read.as_ref().err()) {
-        say(&format!("warning: an older generation may be of another cluster: {error}"));
+    if let Some(error) = older.iter().find_map(|read| read.as_ref().err()) {
+        return Err(Failure::new(format!(
+            "an older generation may be of another cluster: {error}; to restore the newest all the same, add \
+             `--generation {}`",
+            newest.number
+        )));
     }
     refuse_rivals(&newest, older.iter().flatten())?;
-    match Description::decode(&newest.state, &newest.nodes)?.losses().first() {
-        Some(loss) if !older.is_empty() => Err(Failure::new(format!(
-            "the newest generation, {}, was forced: {loss}. Choose it or an older one with --generation; `esker backup list` shows them",
-            newest.number
-        ))),
-        _ => Ok(newest),
+    refuse_newer_stores(backups, &newest)?;
+    Ok(newest)
+}
+
+/// A node of the cluster may have sent later writes to the same place, by `backup-to`.
+fn refuse_newer_stores(backups: &Backups, newest: &Generation) -> Result<(), Failure> {
+    for history in backups.histories().map_err(plain)? {
+        let end = history.spans.last().map_or(0, |span| *span.millis.end());
+        if end > newest.created_millis {
+            return Err(Failure::new(format!(
+                "the backups have a store as of {}, which is later than the cluster; restore that with `esker \
+                 restore --history {}`, or add `--generation {}` for the cluster",
+                utc(end),
+                history.number,
+                newest.number
+            )));
+        }
     }
+    Ok(())
 }
 
 /// A cluster that was formed anew after a disaster may have made the newest generation, without any data.

@@ -34,9 +34,10 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    /// `announcement` is an [`Announcement`](crate::backup::protocol::Announcement) as JSON.
-    pub(super) fn begin(remote: Remote, announcement: &[u8]) -> Result<Upload, Failure> {
-        let continues = remote.post("/restore", announcement)?;
+    /// `announcement` is an [`Announcement`](crate::backup::protocol::Announcement) as JSON. It `is_marked`
+    /// if at least half of the members have its mark.
+    pub(super) fn begin(remote: Remote, announcement: &[u8], is_marked: bool) -> Result<Upload, Failure> {
+        let continues = remote.post(&format!("/restore?marked={is_marked}"), announcement)?;
         if continues {
             say("note: this continues an interrupted restore");
         }
