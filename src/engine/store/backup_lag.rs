@@ -31,6 +31,8 @@ pub(crate) struct BackupLag {
     pub(crate) complete_at: Duration,
     /// Apart from the other errors, because no write is missing through it.
     pub(crate) pruning_error: Option<String>,
+    /// Whether its handle is dropped. Other threads may hold this value for a moment longer.
+    pub(crate) has_ended: bool,
 }
 
 impl BackupLag {

@@ -54,7 +54,7 @@ pub struct ContinuousBackup {
     /// Only the drop uses it, so a panic cannot show it half changed.
     job: AssertUnwindSafe<Weak<Job>>,
     /// The store shows it in its statistics while this exists.
-    _lag: Arc<Mutex<BackupLag>>,
+    lag: Arc<Mutex<BackupLag>>,
     /// Set if the environment has no threads. The caller of `wait` then does the work.
     stepped: Option<Mutex<Shipper>>,
     origin: Origin,
@@ -84,11 +84,15 @@ impl Db {
         let (core, env) = (self.core(), &self.core().store.env);
         core.store.health.check_writable().and_then(|()| options.check())?;
         let storage = Storage::new(env.clone(), to.into())?;
-        let lag =
-            BackupLag { stats: BackupStats::default(), complete_at: env.monotonic(), pruning_error: None };
+        let lag = BackupLag {
+            stats: BackupStats::default(),
+            complete_at: env.monotonic(),
+            pruning_error: None,
+            has_ended: false,
+        };
         let (lag, signals) = (Arc::new(Mutex::new(lag)), Arc::new(Signals::default()));
         let mut shown = std_lock(&core.backup_lag);
-        if Weak::strong_count(&shown) > 0 {
+        if shown.upgrade().is_some_and(|last| !std_lock(&last).has_ended) {
             return Err(Error::invalid("backup", "the store has a continuous backup; end that first"));
         }
         *shown = Arc::downgrade(&lag);
@@ -114,7 +118,7 @@ impl Db {
                 .map_err(|error| Error::io(&core.store.dir, "start a thread for", error))?;
         }
         let job = AssertUnwindSafe(Arc::downgrade(&job));
-        Ok(ContinuousBackup { signals, job, _lag: lag, stepped, origin: Origin::default() })
+        Ok(ContinuousBackup { signals, job, lag, stepped, origin: Origin::default() })
     }
 }
 
@@ -165,6 +169,7 @@ impl Drop for ContinuousBackup {
         if self.origin.is_inherited() {
             return;
         }
+        std_lock(&self.lag).has_ended = true;
         // The shipper may hang in a request until the process ends.
         if let Some(job) = self.job.upgrade() {
             std_lock(&job.backlog).close();
