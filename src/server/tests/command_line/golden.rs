@@ -438,6 +438,48 @@ fn the_nodes_and_the_cluster_backup_of_the_fourth_release_open_whole() {
     cluster_has_collections(&scratch);
 }
 
+/// Checks a store that has these `rounds` of the fifth release's `library`.
+fn has_numbered_keys(db: &esker::Db, rounds: &[usize]) {
+    let keys =
+        || rounds.iter().flat_map(|round| (0..600).map(move |i| (format!("{round}/{i:03}"), round, i)));
+    let pairs = keys().map(|(key, round, i)| {
+        let len = if i % 100 == 0 { 20_000 } else { 50 };
+        (key, format!("{round}/{i};").repeat(len / 4 + 1)[..len].to_owned())
+    });
+    assert!(pairs_of(db, "default").into_iter().eq(pairs), "{rounds:?}");
+    for (keyspace, value) in [("century", "c"), ("fifo", "f")] {
+        assert!(pairs_of(db, keyspace).into_iter().eq(keys().map(|(key, ..)| (key, value.to_owned()))));
+    }
+    assert!(pairs_of(db, "ingested").into_iter().eq((0..1000).map(|i| (format!("{i:03}"), "i".to_owned()))));
+}
+
+#[test]
+fn the_stores_and_the_histories_of_the_fifth_release_open_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("esker-v5.tar.zst", scratch.dir.path());
+    let key: [u8; 32] = std::array::from_fn(|i| (37 * i * i + 101 * i + 13) as u8);
+    for (name, builder) in
+        [("library", esker::Db::builder()), ("encrypted", esker::Db::builder().encryption_key(key))]
+    {
+        check_twice_with(&builder, &scratch.path(name), |db| has_numbered_keys(db, &[0, 2, 3]));
+        let backups = Backups::open(scratch.path(&format!("{name}-backup"))).unwrap();
+        assert!(backups.verify(None).unwrap().is_intact());
+        let [first, last] = ["first", "last"].map(|history| scratch.path(&format!("{name}-{history}")));
+        backups.restore_history(1, Until::End, builder.clone(), &first).unwrap();
+        check_twice_with(&builder, &first, |db| has_numbered_keys(db, &[0, 1]));
+        backups.restore_until(None, Until::End, builder.clone(), &last).unwrap();
+        check_twice_with(&builder, &last, |db| has_numbered_keys(db, &[0, 2]));
+    }
+}
+
+#[test]
+fn the_nodes_and_the_cluster_backup_of_the_fifth_release_open_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("esker-v5.tar.zst", scratch.dir.path());
+    has_collections(&Node::start(&scratch.path("node"), &[]), &scratch, 0);
+    cluster_has_collections(&scratch);
+}
+
 #[test]
 fn repair_refuses_a_member_of_several_nodes_unless_forced() {
     let scratch = Scratch::new();
