@@ -38,7 +38,8 @@ const libraries = {
   },
 
   async 'connect-redis'() {
-    const { RedisStore } = require('connect-redis');
+    // It exports its name only to `import`, which does not search NODE_PATH.
+    const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis`);
     const sites = await together(async (port) => {
       const client = await require('redis').createClient({ url: `redis://127.0.0.1:${port}` }).connect();
       const options = { store: new RedisStore({ client }), secret: 'test', resave: false, saveUninitialized: false };
