@@ -9,7 +9,7 @@
 //!
 //! No pair is written before half of the members have the mark. While they do, all members refuse clients,
 //! and the restore continues through any of them. It also does through the node that has taken its pairs,
-//! whose mark goes last. So a mark that a member has failed to remove never lets a restore write into a
+//! whose mark goes first. So a mark that a member has failed to remove never lets a restore write into a
 //! cluster that clients use.
 
 use super::protocol::Announcement;

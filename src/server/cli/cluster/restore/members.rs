@@ -2,6 +2,7 @@
 //! turn clients away.
 
 use crate::cli::cluster::at::encoded;
+use crate::cli::cluster::document::text;
 use crate::cli::cluster::login::Login;
 use crate::cli::cluster::remote::{Refusal, Remote, in_parallel};
 use crate::cli::failure::Failure;
@@ -11,6 +12,7 @@ use esker_cluster::NodeId;
 /// The node that takes the pairs, and the other members.
 pub(super) struct Members {
     first: Remote,
+    first_id: String,
     others: Vec<(NodeId, Remote)>,
 }
 
@@ -20,7 +22,7 @@ impl Members {
         let node = &login.status()?["node"];
         let mut others = Remote::members(login, node)?;
         others.retain(|(id, _)| node["id"] != id.to_string());
-        Ok(Members { first: Remote::new(login, None)?, others })
+        Ok(Members { first: Remote::new(login, None)?, first_id: text(node, "id").to_owned(), others })
     }
 
     /// Whether so many are at least half of the members.
@@ -65,11 +67,14 @@ impl Members {
 
     /// Removes the marks. `untold` members have none.
     pub(super) fn end(&self, untold: &[NodeId]) -> Result<(), Failure> {
+        // The mark of this node lets the restore continue, so it must be gone before any member serves.
+        self.first.bytes("DELETE", &format!("/restore/member?node={}", self.first_id), &[])?;
         let mut marked = self.tell_others("DELETE", "/restore/member?", &[])?;
         marked.retain(|(node, _)| !untold.contains(node));
         if let Some((_, why)) = marked.first().filter(|_| self.are_half(marked.len())) {
             return Err(too_few(why));
         }
+        // These calls return when their nodes serve clients again.
         self.first.bytes("DELETE", "/restore", &[])?;
         self.tell_others("DELETE", "/restore/member?wait=true&", &[])?;
         for (node, why) in marked {
