@@ -258,15 +258,22 @@ fn a_backup_after_flushall_leaves_the_good_one() {
     expect(run(&cache, &["backup", to]), 2, "a cache");
 }
 
+/// A cluster whose restore has failed at a long pair, and the place of its backup.
+fn half_restored(scratch: &Path, nodes: usize) -> (Cluster, String) {
+    let old = with_plain_table(scratch.join("old"));
+    let backup = scratch.join("backup").to_str().unwrap().to_owned();
+    all(&old, ["SET small 1"]);
+    back_up(&old, &backup);
+    let new = Cluster::start_with(nodes, &["--max-pair-bytes", "4KiB", "--request-timeout=9s"]);
+    expect(run(&new.nodes[0], &["restore", &backup]), 2, "raise `max-pair-bytes`");
+    (new, backup)
+}
+
 #[test]
 fn every_member_knows_of_an_unfinished_restore_until_it_is_abandoned() {
     let scratch = tempfile::tempdir().unwrap();
-    let (old, backup) = (with_plain_table(scratch.path().join("old")), scratch.path().join("backup"));
-    let to = backup.to_str().unwrap();
-    all(&old, ["SET small 1"]);
-    back_up(&old, to);
-    let mut new = Cluster::start_with(2, &["--max-pair-bytes", "4KiB", "--request-timeout=9s"]);
-    expect(run(&new.nodes[0], &["restore", to]), 2, "raise `max-pair-bytes`");
+    let (mut new, backup) = half_restored(scratch.path(), 2);
+    let to = backup.as_str();
     // Without its mark, the member hears of the restore from the node that takes it.
     new.nodes[1].kill();
     let options = esker_cluster::store::DirectoryOptions::default();
@@ -309,12 +316,8 @@ fn every_member_knows_of_an_unfinished_restore_until_it_is_abandoned() {
 #[test]
 fn a_restore_continues_after_the_node_that_took_its_pairs_is_lost() {
     let scratch = tempfile::tempdir().unwrap();
-    let (old, backup) = (with_plain_table(scratch.path().join("old")), scratch.path().join("backup"));
-    let to = backup.to_str().unwrap();
-    all(&old, ["SET small 1"]);
-    back_up(&old, to);
-    let mut new = Cluster::start_with(3, &["--max-pair-bytes", "4KiB", "--request-timeout=9s"]);
-    expect(run(&new.nodes[0], &["restore", to]), 2, "raise `max-pair-bytes`");
+    let (mut new, backup) = half_restored(scratch.path(), 3);
+    let to = backup.as_str();
     let lost = own_id(&new.nodes[0]);
     new.nodes[0].kill();
     for node in 1..3 {
@@ -337,12 +340,8 @@ fn a_restore_continues_after_the_node_that_took_its_pairs_is_lost() {
 #[test]
 fn a_mark_that_one_member_has_kept_lets_no_restore_write_into_a_cluster_in_use() {
     let scratch = tempfile::tempdir().unwrap();
-    let (old, backup) = (with_plain_table(scratch.path().join("old")), scratch.path().join("backup"));
-    let to = backup.to_str().unwrap();
-    all(&old, ["SET small 1"]);
-    back_up(&old, to);
-    let mut new = Cluster::start_with(3, &["--max-pair-bytes", "4KiB", "--request-timeout=9s"]);
-    expect(run(&new.nodes[0], &["restore", to]), 2, "raise `max-pair-bytes`");
+    let (mut new, backup) = half_restored(scratch.path(), 3);
+    let to = backup.as_str();
     new.nodes[2].kill();
     let store = esker::Db::open_reader(new.nodes[2].data()).unwrap();
     let mark = store.keyspace("esker.restore").unwrap().get("mark").unwrap().unwrap().to_vec();

@@ -376,7 +376,6 @@ fn cluster_has_collections(scratch: &Scratch) {
         for command in ["verify", "compact"] {
             esker(&[command, "--db", &member]).text(0);
             assert!(sorted_commands(&member) == commands, "{member}, after {command}");
-            // A scan shows no expiry times.
             let db = esker::Db::builder().read_only(true).open(&member).unwrap();
             let set = Offline::of(&db).unwrap().get("default", b"{q}s").unwrap();
             assert_eq!(set.newest().unwrap().expires_at, Some(4_000_000_000_000));
