@@ -94,7 +94,7 @@ impl World {
 
     fn deliver(&mut self) {
         while let Some((to, bytes)) = self.queue.pop_front() {
-            if let Ok(envelope) = decode_shared(Slice::from(bytes)) {
+            if let Ok(envelope) = decode_shared(bytes.into()) {
                 self.event(to, Event::Received(envelope));
             }
         }

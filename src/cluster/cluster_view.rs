@@ -10,11 +10,6 @@ use crate::tree::CollectTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// The bit of a *clear digest* that says the sender supports `Message::Clear`, which deletes a whole
-/// keyspace. Each node sends a clear digest in its gossip. The upper bits are a hash of all the clears that
-/// the node knows.
-pub(crate) const SUPPORTS_CLEAR: u64 = 1;
-
 /// The state of a member.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberView {
@@ -34,8 +29,7 @@ pub(crate) struct MemberView {
     /// yet. If so, the cluster may have lost data that only this member had.
     pub(crate) empty: bool,
     /// The member's progress towards settled periods. A period is settled when all members have all writes
-    /// from before it. `None` if the member has not sent gossip to this node yet, or does not support
-    /// anti-entropy (0.1.0 does not).
+    /// from before it. `None` if the member has not sent gossip to this node yet.
     pub(crate) periods: Option<PeriodReport>,
 }
 
@@ -136,8 +130,6 @@ pub(crate) struct ClusterView {
     /// See [`ClusterState::is_copying`](crate::ClusterState::is_copying).
     pub(crate) is_copying: bool,
     pub(crate) keyspaces: Vec<KeyspaceDefinition>,
-    /// The last clear digest of each member. It is 0 for nodes of 0.1.0, which send none.
-    pub(crate) clear_digests: BTreeMap<NodeId, u64>,
     /// The last settled period that this node's store knows.
     pub(crate) settled: Period,
     /// The highest counter of a write from before the settled period.
@@ -193,16 +185,6 @@ impl ClusterView {
     /// Whether `node` is reachable and accepts writes.
     pub(crate) fn is_writable(&self, node: NodeId) -> bool {
         self.is_reachable(node) && self.members.get(&node).is_some_and(|member| member.writable)
-    }
-
-    /// Whether gossip has come from `node` itself, and not only about it.
-    pub(crate) fn has_heard_from(&self, node: NodeId) -> bool {
-        self.clear_digests.contains_key(&node)
-    }
-
-    /// Whether all other members support clearing a keyspace in one step.
-    pub(crate) fn all_support_clear(&self) -> bool {
-        self.others().all(|node| self.clear_digests.get(&node).is_some_and(|said| said & SUPPORTS_CLEAR != 0))
     }
 
     /// The generation of a member. `None` if it is unknown, or if the member may have restarted.

@@ -68,7 +68,7 @@ pub enum Event {
         address: String,
     },
     /// An operator changes a keyspace. Fields that are `None` stay unchanged. Has no effect if the cluster
-    /// cannot make the change now, for example because a member is down or runs 0.1.0.
+    /// cannot make the change now, for example because a member is down.
     ChangeKeyspace {
         /// Its name.
         name: String,

@@ -7,7 +7,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `bytes` | reads and writes the numbers, texts and lists that all encodings are made of |
+//! | `bytes` | reads and writes the numbers, texts and lists that stored encodings are made of |
 //! | [`ring`] | which nodes own which part of the token space; a pure function of the members |
 //! | [`causality`] | which write replaces which: dots, version vectors, siblings, contexts |
 //! | [`membership`] | the members and their state: gossip and the failure detector |
@@ -52,6 +52,7 @@ pub mod ring;
 mod settling;
 mod state;
 pub mod store;
+mod stored_state;
 mod tree;
 mod window;
 
@@ -66,3 +67,4 @@ pub use node::{MemberStatus, Node, NodeStatus, Problem, Remedy, Severity};
 pub use random::Random;
 pub use replica::CopiedCounters;
 pub use state::{ClusterState, MemberRecord, Reshaping, Resize};
+pub use stored_state::{decode_state, encode_state};

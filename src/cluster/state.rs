@@ -69,8 +69,7 @@ pub(crate) struct Placement {
 }
 
 /// A marker in the last 32 bits of a cluster id. In a marked cluster, Redis commands read the newest of
-/// several siblings. Nodes of 0.1.0 choose the whole id at random and accept any id, so they can join both
-/// marked and unmarked clusters.
+/// several siblings. The clusters that 0.1.0 started have an id that is wholly random.
 const SHOWS_NEWEST: u32 = 0x5e1f_0002;
 
 /// What all members of a cluster agree on. One member creates the next epoch, and the others adopt any newer

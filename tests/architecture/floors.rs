@@ -151,7 +151,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/cluster",
         "component id random tree window < bytes < causality ring < config consensus membership < store < request \
-         state < cluster_view message < event < clocks outbox < formation handoff rebuild replica < anti_entropy \
+         state < stored_state < cluster_view message < event < clocks outbox < formation handoff rebuild replica < anti_entropy \
          coordinator < settling < node",
     ),
     (
@@ -164,7 +164,7 @@ const FLOORS: &[(&str, &str)] = &[
         "src/cluster/causality",
         "dot hybrid_clock < period sibling vector_clock < context shift < sibling_set < rewrite",
     ),
-    ("src/cluster/clocks", "note < time_of_day write_time"),
+    ("src/cluster/clocks", "time_of_day write_time"),
     ("src/cluster/consensus", "ballot < group promises tally"),
     (
         "src/cluster/coordinator",
@@ -180,13 +180,12 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/cluster/membership",
-        "info progress skew < config gossip note < conflict encoding forgotten member < state < detector < \
+        "info progress skew < config note < gossip < conflict forgotten member < state < detector < \
          receive round",
     ),
     (
         "src/cluster/message/encoding",
-        "limits version < fields malformed < causal checksum consensus refusal < cluster request < body < \
-         frame",
+        "malformed proto < field < causal cluster envelope frame gossip replica request",
     ),
     ("src/cluster/rebuild", "damage ending gathered known pace promises share throttle < storing < asking"),
     ("src/cluster/replica", "pending < clear < questions"),

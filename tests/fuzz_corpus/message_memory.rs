@@ -2,7 +2,6 @@
 
 use crate::ALONE;
 use esker::random::Random;
-use esker_cluster::message::Message;
 use esker_cluster::message::encoding::testing::{KINDS, envelope};
 use esker_cluster::message::encoding::{decode, encode};
 use esker_table::codec::checksum::crc32c;
@@ -11,9 +10,12 @@ use esker_tests::counting::{Counting, held};
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
+const CHECKSUM_TAG: u8 = 0x7d;
+
 /// Appends the checksum of a message to it.
 fn sealed(mut message: Vec<u8>) -> Vec<u8> {
     let crc = crc32c(&message);
+    message.push(CHECKSUM_TAG);
     message.extend_from_slice(&crc.to_le_bytes());
     message
 }
@@ -22,20 +24,16 @@ fn sealed(mut message: Vec<u8>) -> Vec<u8> {
 fn message(kind: u64, seed: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&envelope(kind, seed), &mut bytes);
-    bytes.truncate(bytes.len() - 4);
+    bytes.truncate(bytes.len() - 5);
     bytes
 }
 
 #[test]
 fn reading_a_message_takes_a_small_multiple_of_its_bytes() {
     let _alone = ALONE.lock();
-    // The densest message there is: records of three bytes, each with an empty key and an empty set.
-    let page = (0..KINDS).find(|&kind| matches!(envelope(kind, 0).message, Message::PageAnswer { .. }));
-    let mut dense = message(page.unwrap(), 0);
-    dense.truncate(6);
-    dense.extend_from_slice(&[0; 16 + 8 + 1 + 3]);
-    dense.extend_from_slice(&[0x80, 0x80, 4]);
-    dense.extend_from_slice(&[0; 65_536 * 3 + 3]);
+    // A page answer (field 13) whose page (field 3) has 65,536 records of two bytes, each without key and set.
+    let mut dense = vec![0x6a, 0x84, 0x80, 0x08, 0x1a, 0x80, 0x80, 0x08];
+    dense.extend_from_slice(&[0x0a, 0].repeat(65_536));
     let dense = sealed(dense);
     let taken = held(|| assert!(decode(&dense).is_ok()));
     println!("{taken} bytes for a page of {}", dense.len());
@@ -45,8 +43,8 @@ fn reading_a_message_takes_a_small_multiple_of_its_bytes() {
     for kind in 0..KINDS {
         for round in 0..400 {
             let mut changed = message(kind, round % 20);
-            // Writes a large number at a random place after the header, where it can hit a length or a count.
-            let at = 30 + random.index(changed.len() - 30);
+            // Writes a large number at a random place, where it can hit a length.
+            let at = random.index(changed.len());
             let lie = [&b"\xff\xff\xff\xff\x0f"[..], b"\xff\xff\xff\x1f", b"\xff\xff\x03", b"\xff\x07"]
                 [random.index(4)];
             changed.splice(at..at + random.index(2), lie.iter().copied());

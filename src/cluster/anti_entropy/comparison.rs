@@ -7,7 +7,7 @@ use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::event::Ticket;
 use crate::id::{Address, NodeId};
-use crate::message::encoding::limits::RANGES_MAX;
+use crate::message::RANGES_MAX;
 use crate::message::{Message, QuestionId};
 use crate::outbox::Outbox;
 use crate::replica::DamagedRecord;

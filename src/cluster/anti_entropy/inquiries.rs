@@ -110,8 +110,7 @@ impl Inquiry {
         };
         let (question, keyspace) = (out.question(Component::AntiEntropy), self.gaps.keyspace);
         (self.question, self.ask_at) = (Some(question), out.now.monotonic + PATIENCE);
-        // A member of 0.1.0 would close the connection.
-        if let Some(address) = view.address(node).filter(|_| super::peers(view).contains(&node)) {
+        if let Some(address) = view.address(node) {
             out.send(address, Message::ListKeys { question, keyspace, leaves, from: Gaps::QUESTION });
         }
     }

@@ -103,8 +103,7 @@ pub struct RepairStatus {
     /// and each other replica have exchanged all writes from before the repair. Members that a change of the
     /// ring does not wait for are left out.
     pub exchanged: bool,
-    /// Members that could not be compared: they cannot be reached, are not ready, take no writes, or run
-    /// 0.1.0.
+    /// Members that could not be compared: they cannot be reached, are not ready, or take no writes.
     pub missed: Vec<NodeId>,
 }
 

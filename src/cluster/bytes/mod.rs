@@ -1,4 +1,4 @@
-//! The parts that all encodings of the cluster are made of: records, messages, gossip and rings.
+//! The parts that the stored encodings are made of: records, rings and the cluster state.
 //!
 //! Numbers of a fixed size are little-endian. A *varint* is a LEB128 number: seven bits in each byte, low
 //! bits first. The high bit says that another byte follows.
@@ -6,5 +6,5 @@
 mod reader;
 mod writer;
 
-pub(crate) use reader::{ENDS_EARLY, Flaw, OVER_64_BITS, Reader};
+pub(crate) use reader::Reader;
 pub(crate) use writer::{Writer, append_checksum, put_varint};

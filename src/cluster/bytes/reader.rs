@@ -1,14 +1,12 @@
-//! [`Reader`]: decodes the parts of untrusted bytes.
+//! [`Reader`]: decodes the parts of stored bytes, which may be damaged.
 //!
 //! Invariants:
 //! - Nothing is allocated for a length or a count that the remaining input cannot hold.
 //! - Each value has exactly one encoding, so a number that is longer than necessary is rejected.
 
 use crate::id::NodeId;
-use esker::Slice;
 
-pub(crate) const ENDS_EARLY: &str = "it ends too early";
-pub(crate) const OVER_64_BITS: &str = "a number does not fit 64 bits";
+const ENDS_EARLY: &str = "it ends too early";
 
 /// The largest size of a varint.
 const VARINT_MAX: usize = 10;
@@ -25,25 +23,12 @@ pub(crate) struct Flaw {
 pub(crate) struct Reader<'a> {
     len: usize,
     rest: &'a [u8],
-    /// The input as a `Slice`, if decoded slices may share its memory instead of being copied.
-    shared: Option<&'a Slice>,
     flaw: Flaw,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Reader<'a> {
-        Reader { len: bytes.len(), rest: bytes, shared: None, flaw: Flaw { what: ENDS_EARLY, at: 0 } }
-    }
-
-    /// A reader whose [slices](Reader::slice) share `bytes`.
-    pub(crate) fn sharing(bytes: &'a Slice) -> Reader<'a> {
-        Reader { shared: Some(bytes), ..Reader::new(bytes) }
-    }
-
-    /// Excludes the last `n` unread bytes, such as a checksum.
-    pub(crate) fn without_last(self, n: usize) -> Reader<'a> {
-        let left = self.left().saturating_sub(n);
-        Reader { len: self.offset() + left, rest: &self.rest[..left], ..self }
+        Reader { len: bytes.len(), rest: bytes, flaw: Flaw { what: ENDS_EARLY, at: 0 } }
     }
 
     /// Decodes all remaining input with `read`.
@@ -113,14 +98,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Decodes a varint, which must have its shortest form.
-    pub(crate) fn varint(&mut self) -> Option<u64> {
-        let (number, is_padded) = self.any_varint()?;
-        if is_padded { self.wrong("a number is longer than it need be") } else { Some(number) }
-    }
-
-    /// Decodes a varint, and says whether it is longer than necessary. Only gossip allows that.
     #[inline]
-    pub(crate) fn any_varint(&mut self) -> Option<(u64, bool)> {
+    pub(crate) fn varint(&mut self) -> Option<u64> {
         let mut number = 0u64;
         for i in 0..VARINT_MAX {
             let Some(&byte) = self.rest.get(i) else { return self.wrong_after(i, ENDS_EARLY) };
@@ -130,10 +109,15 @@ impl<'a> Reader<'a> {
             number |= u64::from(byte & 0x7f) << (7 * i);
             if byte < 0x80 {
                 self.rest = &self.rest[i + 1..];
-                return Some((number, byte == 0 && i > 0));
+                let is_padded = byte == 0 && i > 0;
+                return if is_padded {
+                    self.wrong("a number is longer than it need be")
+                } else {
+                    Some(number)
+                };
             }
         }
-        self.wrong_after(VARINT_MAX, OVER_64_BITS)
+        self.wrong_after(VARINT_MAX, "a number does not fit 64 bits")
     }
 
     /// Decodes a varint that must fit a smaller type.
@@ -144,27 +128,21 @@ impl<'a> Reader<'a> {
     /// Decodes the number of items that follow. Each takes at least `least` bytes, and the remaining input
     /// must hold them.
     pub(crate) fn count(&mut self, least: usize) -> Option<usize> {
-        self.count_up_to(usize::MAX, least)
-    }
-
-    fn count_up_to(&mut self, max: usize, least: usize) -> Option<usize> {
         match self.varint()? {
-            count if count > max as u64 => self.wrong("a count is beyond its limit"),
             count if count > (self.left() / least) as u64 => {
-                self.wrong("a count is more than the message can hold")
+                self.wrong("a count is more than the rest can hold")
             }
             count => Some(count as usize),
         }
     }
 
-    /// Decodes a [count](Reader::count) of at most `max`, and that many items.
+    /// Decodes a [count](Reader::count), and that many items.
     pub(crate) fn list<T>(
         &mut self,
-        max: usize,
         least: usize,
         mut read: impl FnMut(&mut Self) -> Option<T>,
     ) -> Option<Vec<T>> {
-        let count = self.count_up_to(max, least)?;
+        let count = self.count(least)?;
         let mut items = Vec::with_capacity(count);
         for _ in 0..count {
             items.push(read(self)?);
@@ -172,30 +150,13 @@ impl<'a> Reader<'a> {
         Some(items)
     }
 
-    /// Decodes a flag, and a value if the flag is set.
-    pub(crate) fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
-        if self.flag()? { read(self).map(Some) } else { Some(None) }
+    /// Decodes a length, and takes that many bytes.
+    pub(crate) fn bytes(&mut self) -> Option<&'a [u8]> {
+        let len = self.number()?;
+        self.take(len)
     }
 
-    /// Decodes a length of at most `max`, and takes that many bytes.
-    pub(crate) fn bytes(&mut self, max: usize) -> Option<&'a [u8]> {
-        match self.varint()? {
-            len if len > max as u64 => self.wrong("a length is beyond its limit"),
-            len if len > self.left() as u64 => self.wrong("a length leads out of the message"),
-            len => self.take(len as usize),
-        }
-    }
-
-    /// Like [`Reader::bytes`], but the result owns or [shares](Reader::sharing) its memory.
-    pub(crate) fn slice(&mut self, max: usize) -> Option<Slice> {
-        let taken = self.bytes(max)?;
-        Some(match self.shared {
-            Some(whole) if !taken.is_empty() => whole.slice(self.offset() - taken.len()..self.offset()),
-            _ => Slice::copy_from(taken),
-        })
-    }
-
-    pub(crate) fn text(&mut self, max: usize) -> Option<&'a str> {
-        std::str::from_utf8(self.bytes(max)?).ok().or_else(|| self.wrong("a text is not UTF-8"))
+    pub(crate) fn text(&mut self) -> Option<String> {
+        String::from_utf8(self.bytes()?.to_vec()).ok().or_else(|| self.wrong("a text is not UTF-8"))
     }
 }

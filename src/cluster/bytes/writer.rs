@@ -63,25 +63,11 @@ impl<'a> Writer<'a> {
         self.bytes(text.as_bytes());
     }
 
-    /// Appends a text. If it has more than `max` bytes, cuts it between two characters.
-    pub(crate) fn cut_text(&mut self, text: &str, max: usize) {
-        let end = (0..=text.len().min(max)).rfind(|end| text.is_char_boundary(*end));
-        self.text(&text[..end.unwrap_or(0)]);
-    }
-
     /// Appends the bytes that `write` produces, prefixed with their length.
     pub(crate) fn blob(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         let mut piece = Vec::new();
         write(&mut piece);
         self.bytes(&piece);
-    }
-
-    /// Appends a flag that says whether there is a value, and then the value.
-    pub(crate) fn option<T>(&mut self, option: Option<T>, write: impl FnOnce(&mut Self, T)) {
-        self.flag(option.is_some());
-        if let Some(inner) = option {
-            write(self, inner);
-        }
     }
 
     /// Appends the number of items, and then the items.

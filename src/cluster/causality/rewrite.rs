@@ -6,7 +6,7 @@
 //!   that is still on its way. No dot may lie before a promised period, so [promises
 //!   wait](room_for_rewrites).
 //!
-//! The context says that a write is a rewrite. In last-write-wins mode, releases before 0.1.4 ignore that.
+//! The context says that a write is a rewrite.
 
 use super::context::Context;
 use super::dot::{Actor, Dot};

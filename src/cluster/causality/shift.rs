@@ -21,7 +21,7 @@ pub(crate) struct Shift {
 }
 
 impl Shift {
-    /// Gossip and the store take a shift as a mark, because it never decreases either. No member has this id.
+    /// The store keeps a shift as a mark, because it never decreases either. No member has this id.
     const MARK: NodeId = NodeId(0x636c_6f63_6b31);
 
     pub(crate) fn millis(self, periods: Periods) -> u64 {

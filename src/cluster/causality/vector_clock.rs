@@ -11,7 +11,7 @@ const EVERY_ACTOR: Actor = Actor(0);
 /// counter.
 ///
 /// A *watermark* covers the dots of all actors up to one counter. The clock holds it as an ordinary entry for
-/// actor 0, so nodes that run Esker 0.1.0 can store it and send it.
+/// actor 0, which no write has.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct VectorClock {
     /// Sorted by actor, one entry each.

@@ -9,7 +9,6 @@
 //! the time of writes runs ahead, at the pace of real time. So later writes still win, and periods are still
 //! settled. The members agree on that [`Shift`], and add it to expiry times before they remove a value.
 
-mod note;
 mod time_of_day;
 mod write_time;
 
@@ -18,8 +17,7 @@ pub use time_of_day::TimeOfDay;
 use crate::causality::{Periods, Shift};
 use crate::event::Moment;
 use crate::id::NodeId;
-use crate::membership::{Gossip, Target};
-use note::ClockNote;
+use crate::membership::{ClockNote, Gossip, Target};
 use std::time::Duration;
 use time_of_day::WallClocks;
 use write_time::WriteTime;
@@ -37,7 +35,7 @@ pub(crate) struct Clocks {
     pub(crate) writes: WriteTime,
     /// The latest shift that this node has stored, heard or proposed.
     shift: Shift,
-    /// Whether no member is known to write by its wall clock alone. Its later writes would lose.
+    /// False for the only member, whose driver also writes to the store directly, by its wall clock.
     runs_ahead: bool,
     /// Since when that shift is wrong.
     wrong_since: Option<Duration>,
@@ -51,8 +49,7 @@ impl Clocks {
     /// Takes the number of members, and whether each node is up. That is `None` for one that is no member.
     pub(crate) fn follow(&mut self, members: usize, is_up: impl Fn(NodeId) -> Option<bool>) {
         self.walls.follow(members, is_up);
-        // The driver of the only member also writes to the store directly, by its wall clock.
-        self.runs_ahead = members > 1 && (self.shift.periods > 0 || self.walls.older().next().is_none());
+        self.runs_ahead = members > 1;
     }
 
     /// How far the time of writes is ahead of the time of day `now`, in milliseconds.
@@ -60,14 +57,9 @@ impl Clocks {
         if self.runs_ahead { self.writes.at(now) - now.wall_millis } else { 0 }
     }
 
-    /// The members whose release cannot follow the cluster's shift.
-    pub(crate) fn left_behind(&self) -> impl Iterator<Item = NodeId> {
-        self.walls.older().filter(|_| self.shift.periods > 0)
-    }
-
-    /// The marks that tell `target` of this node's clocks.
-    pub(crate) fn marks(&self, target: &Target, now: Duration) -> impl Iterator<Item = (NodeId, u64)> {
-        let note = ClockNote {
+    /// The note that tells `target` of this node's clocks.
+    pub(crate) fn note(&self, target: &Target, now: Duration) -> ClockNote {
+        ClockNote {
             shift: self.shift,
             floor_millis: self.writes.floor(now),
             monotonic_millis: now.as_millis() as u64,
@@ -76,17 +68,14 @@ impl Clocks {
                 Target::Node(node) => self.walls.echo(*node, now),
                 Target::Address(_) => None,
             },
-        };
-        note.to_marks()
+        }
     }
 
     pub(crate) fn on_gossip(&mut self, gossip: &Gossip, now: Moment) {
-        let (info, note) = (&gossip.from.info, ClockNote::among(&gossip.marks));
-        self.walls.hear(info.id, Moment { wall_millis: info.wall_ms, ..now }, note);
-        if let Some(note) = note {
-            self.shift = self.shift.max(note.shift);
-            self.writes.hear(note.floor_millis, now);
-        }
+        let (info, note) = (&gossip.from.info, gossip.clocks);
+        self.walls.hear(info.id, Moment { wall_millis: info.wall_ms, ..now }, Some(note));
+        self.shift = self.shift.max(note.shift);
+        self.writes.hear(note.floor_millis, now);
     }
 
     /// Returns the shift that the store should have. Proposes a new one if the last has been wrong for a
@@ -98,7 +87,7 @@ impl Clocks {
         let is_wrong = actual.abs_diff(self.writes.shift_millis) > period_millis + MARGIN_MILLIS;
         // Members with different times of day would outbid each other for ever.
         let walls = &self.walls;
-        let is_common = || walls.has_majority() && walls.has_heard_all() && walls.older().next().is_none();
+        let is_common = || walls.has_majority() && walls.has_heard_all();
         if !is_wrong || !is_common() {
             self.wrong_since = None;
         } else if now.monotonic >= *self.wrong_since.get_or_insert(now.monotonic) + PATIENCE {

@@ -6,9 +6,9 @@
 //! Late gossip must not make a clock look slow. So gossip echoes the receiver's monotonic clock, as in NTP,
 //! and a clock counts as right if the round trip can explain its error.
 
-use super::note::ClockNote;
 use crate::event::Moment;
 use crate::id::NodeId;
+use crate::membership::ClockNote;
 use crate::request::majority;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -154,11 +154,6 @@ impl WallClocks {
     pub(crate) fn wrong(&self) -> impl Iterator<Item = (Option<NodeId>, i64)> {
         let wrong = self.offsets().filter(|(_, offset)| !agree(*offset, self.agreed));
         wrong.map(|(node, offset)| (node, offset.saturating_sub(self.agreed)))
-    }
-
-    /// The members that are known to run a release without shifts.
-    pub(super) fn older(&self) -> impl Iterator<Item = NodeId> {
-        self.others.iter().filter(|(_, other)| other.note.is_none()).map(|(node, _)| *node)
     }
 
     pub(super) fn has_heard_all(&self) -> bool {

@@ -16,7 +16,7 @@ use super::task::{Begun, Progress, Task, TaskEnv, Terms};
 use crate::causality::{Context, VectorClock};
 use crate::id::NodeId;
 use crate::message::Message;
-use crate::request::{Rejection, Response};
+use crate::request::Response;
 use crate::store::KeyspaceId;
 use std::time::Duration;
 
@@ -37,11 +37,6 @@ pub(super) struct ClearTask {
 impl ClearTask {
     /// Asks all readable nodes for their clocks.
     pub(super) fn begin(terms: Terms, env: &mut TaskEnv<'_, '_>) -> Begun {
-        if !env.view.all_support_clear() {
-            let what = "a node of this cluster runs an earlier release, which cannot delete a keyspace in one step, or \
-                        nothing was heard of it yet: delete the keys";
-            return Err(Rejection::Invalid(what.to_owned()));
-        }
         let mut coverage = Coverage::new(terms, env.view)?;
         let Terms { keyspace, deadline, .. } = terms;
         coverage.waiting.retain(|&node| env.ask(node, |question| Message::Known { question, keyspace }));

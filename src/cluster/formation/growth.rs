@@ -50,7 +50,7 @@ impl Formation {
     pub(super) fn queue_ring_change(&mut self, known: &OtherStates) {
         let Some(state) = &self.state else { return };
         let is_current = |change: &StateChange| match change {
-            StateChange::Join { info, .. } => known.may_grow && !self.blocked.has(info.id, state, known),
+            StateChange::Join { info, .. } => known.all_in_step && !self.blocked.has(info.id, state, known),
             // Dropping this change is safe: the node that the operator contacted repeats the request.
             StateChange::Wanted(ChangeKeyspace { name, mode, replicas }) => {
                 let takes_back = |keyspace: &KeyspaceDefinition| {
@@ -59,13 +59,13 @@ impl Formation {
                             state.takes_back(keyspace, replicas) || state.is_resized(keyspace, replicas)
                         })
                 };
-                known.may_resize
+                known.may_resize()
                     || state.keyspaces.iter().find(|keyspace| keyspace.name == *name).is_some_and(takes_back)
             }
             StateChange::Wanted(Forget(node))
                 if !state.can_remove(*node) && state.leaving() != Some(*node) =>
             {
-                known.down.contains(node) && (known.all_mend || !state.is_changing())
+                known.down.contains(node)
             }
             change => !changes_ring(change),
         };
@@ -74,7 +74,7 @@ impl Formation {
             return;
         }
         let resize = resizing::Step::next(state, known).map(StateChange::Resize);
-        if !known.may_grow {
+        if !known.all_in_step {
             // Only a pause is given up without all members.
             return self.queue.extend(resize);
         }

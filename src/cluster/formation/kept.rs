@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   ┌───────┬──────────────────┬──────────────────┬─────────────────────────────────┐
-//!   │ flags │ promised epoch 8 │ undecided 1      │ state, see `encoding::cluster`  │
+//!   │ flags │ promised epoch 8 │ undecided 1      │ state, see `stored_state`       │
 //!   │   1   │ if flag 2 is set │ if flag 8 is set │                                 │
 //!   └───────┴──────────────────┴──────────────────┴─────────────────────────────────┘
 //!   flags: 1 a majority is known to have the sealed ring, 2 there is a promise, 4 the node may have forgotten promises,
@@ -11,8 +11,8 @@
 //! ```
 
 use crate::bytes::Reader;
-use crate::message::encoding::{decode_state, encode_state};
 use crate::state::ClusterState;
+use crate::stored_state::{decode_state, encode_state};
 
 const CONFIRMED: u8 = 1;
 const PROMISED: u8 = 2;
@@ -101,12 +101,11 @@ fn split(bytes: &[u8]) -> Result<(ClusterState, bool, Decisions), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::Message;
-    use crate::message::encoding::testing::envelope;
+    use crate::message::encoding::testing::cluster_state;
 
     #[test]
     fn what_is_kept_is_found_again() {
-        let Message::State(state) = envelope(4, 1).message else { panic!("it is of another kind") };
+        let state = cluster_state(1);
         for (epoch, is_forgetful, undecided) in
             [(0, false, 0), (1024, false, 0), (0, true, 2), (u64::MAX, true, 255)]
         {

@@ -32,8 +32,7 @@
 //! every claim, because each candidate first promises its own claim. Until then it stores states, but counts
 //! towards no majority that commits one.
 //!
-//! Before the ring is sealed there is no data yet, and only the founder leads. Members that run 0.1.0 do not
-//! understand claims and make no promises. So a claim needs a majority without them.
+//! Before the ring is sealed there is no data yet, and only the founder leads.
 
 use super::kept::{Decisions, Promise};
 use super::other_states::OtherStates;
@@ -71,8 +70,6 @@ pub(super) struct Leadership {
     /// The member that handles changes of the cluster: the leader, or the member that should replace it.
     /// `None` before the first tick.
     acting: Option<NodeId>,
-    /// Whether the release of the `acting` member supports the message `Wanted`.
-    knows_wanted: bool,
     claim: Option<Claim>,
     /// The highest epoch that another member is known to have promised or stored.
     highest: u64,
@@ -209,8 +206,7 @@ impl Formation {
         if !self.acts(me) {
             // Skip the leader's recorded address if this node itself runs there, because the request would
             // come straight back.
-            let knows_wanted = self.leadership.knows_wanted;
-            let is_other = |leader: &Address| knows_wanted && *leader != out.sender.reply_to;
+            let is_other = |leader: &Address| *leader != out.sender.reply_to;
             if let Some(leader) = self.acting_address(me).filter(|leader| from == me && is_other(leader)) {
                 out.send(&leader, Message::Wanted(change));
             }
@@ -322,7 +318,6 @@ impl Formation {
     /// Drives leader election: recovers forgotten promises, or claims the lead if this node should have it.
     pub(super) fn tick_leadership(&mut self, me: NodeId, known: &OtherStates, out: &mut Outbox<'_>) {
         self.leadership.acting = known.acting;
-        self.leadership.knows_wanted = known.acting.is_some_and(|node| known.knows_claims.contains(&node));
         if !self.acts(me) {
             // Drop the changes that only a leader can make. Their requesters will ask again, or ask the new
             // leader.
@@ -367,11 +362,7 @@ impl Formation {
             ask(state, &missing, known, 0, out);
             // Ask members that have moved at their new addresses. Waiting until these are recorded could
             // deadlock, because recording them may need this node's promise.
-            for (_, address) in self
-                .moved
-                .iter()
-                .filter(|(node, _)| missing.contains(node) && known.knows_claims.contains(node))
-            {
+            for (_, address) in self.moved.iter().filter(|(node, _)| missing.contains(node)) {
                 out.send(&Address::from(address.as_str()), Message::Claim { epoch: 0, state: None });
             }
             // This node may have promised a claim that failed, and then rejects the current leader's states.
@@ -509,9 +500,7 @@ fn ask(
     epoch: u64,
     out: &mut Outbox<'_>,
 ) {
-    let is_asked =
-        |member: &&MemberRecord| nodes.contains(&member.id) && known.knows_claims.contains(&member.id);
-    for member in state.members.iter().filter(is_asked) {
+    for member in state.members.iter().filter(|member| nodes.contains(&member.id)) {
         let claim = Message::Claim { epoch, state: (epoch > 0).then(|| state.clone()) };
         let recorded = Address::from(member.peer_address.as_str());
         out.send(known.new_addresses.get(&member.id).unwrap_or(&recorded), claim);

@@ -102,7 +102,7 @@ mod tests {
 
     /// Takes the steps of a removal until nothing changes any more.
     fn mended(mut state: ClusterState) -> ClusterState {
-        let known = OtherStates { may_shrink: true, has_moved: true, ..OtherStates::default() };
+        let known = OtherStates { all_in_step: true, has_moved: true, ..OtherStates::default() };
         while let Some(step) = Step::next(&state, &known) {
             state = step.apply(state, &nodes([])).unwrap().0;
         }

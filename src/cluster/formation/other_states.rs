@@ -34,33 +34,28 @@ pub(crate) struct OtherStates {
     pub(crate) promising: BTreeSet<NodeId>,
     /// Where those of them are that have moved.
     pub(crate) new_addresses: BTreeMap<NodeId, Address>,
-    /// The members whose release supports claims (attempts to take the lead), as far as this node has heard
-    /// from them.
-    pub(crate) knows_claims: BTreeSet<NodeId>,
     /// Whether another live voter has promised an epoch later than its own state, and so rejects the leader's
     /// states.
     pub(crate) is_rejected: bool,
     /// The voters that have been down for a while, and that no change waits for; see `node/absence.rs`.
     pub(crate) absent: BTreeSet<NodeId>,
-    /// Whether all other voters are up, have this epoch, and run a release that lets members join a cluster
-    /// with data.
-    pub(crate) may_grow: bool,
-    /// Whether no member is known to run a release that misreads a state with a lost node and another change.
-    pub(crate) all_mend: bool,
+    /// Whether all other voters that are not absent are up, are heard by this node, and have this epoch.
+    pub(crate) all_in_step: bool,
     /// Whether the member that is joining has copied all data that it will store.
     pub(crate) has_copied: bool,
     /// Whether every member has finished its work for this epoch. While new replicas copy partitions, that
     /// means copying the partitions that the member gains. While partitions move, it means having the same
     /// data as the other replicas, and no hints.
     pub(crate) has_moved: bool,
-    /// Whether `may_grow` holds, and every voter's release lets a member leave by moving its partitions to
-    /// others.
-    pub(crate) may_shrink: bool,
-    /// Whether `may_grow` holds, no voter is absent, and every voter's release can change a keyspace's number
-    /// of copies.
-    pub(crate) may_resize: bool,
     /// A member that wants to leave, and whose partitions must first move to other members.
     pub(crate) leaver: Option<NodeId>,
     /// A member that wants to leave, after it has checked that all others have its data.
     pub(crate) drained: Option<NodeId>,
+}
+
+impl OtherStates {
+    /// Whether a keyspace can get another number of copies or another mode. That needs all voters.
+    pub(super) fn may_resize(&self) -> bool {
+        self.all_in_step && self.absent.is_empty()
+    }
 }

@@ -45,7 +45,7 @@ impl Step {
         if state.resize?.is_pause() && known.has_long_down {
             return Some(Step::Resume);
         }
-        let resize = state.resize.filter(|_| known.may_resize && known.has_moved)?;
+        let resize = state.resize.filter(|_| known.may_resize() && known.has_moved)?;
         Some(if resize.is_copying { Step::Move } else { Step::End })
     }
 
@@ -204,7 +204,7 @@ mod tests {
     use crate::store::{KeyspaceId, LEAVES};
 
     fn known() -> OtherStates {
-        OtherStates { may_resize: true, has_moved: true, ..OtherStates::default() }
+        OtherStates { all_in_step: true, has_moved: true, ..OtherStates::default() }
     }
 
     /// A cluster with five members. The keyspace `default` has three copies, and `other` has two.
@@ -242,7 +242,7 @@ mod tests {
         // No node copies from itself.
         assert!(begun.gained_by_source(NodeId(1), |_| true).keys().all(|source| *source != NodeId(1)));
         assert_eq!(Step::next(&begun, &OtherStates { has_moved: false, ..known() }), None);
-        assert_eq!(Step::next(&begun, &OtherStates { may_resize: false, ..known() }), None);
+        assert_eq!(Step::next(&begun, &OtherStates { all_in_step: false, ..known() }), None);
 
         let (moved, _) = Step::next(&begun, &known()).unwrap().apply(begun.clone()).unwrap();
         assert!(!moved.is_copying() && moved.is_changing() && moved.keyspaces[0].replicas == 5);

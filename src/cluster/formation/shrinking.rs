@@ -46,7 +46,7 @@ pub(super) enum Step {
 impl Step {
     /// The step that is possible now. All members that are not absent must know the current state.
     pub(super) fn next(state: &ClusterState, known: &OtherStates) -> Option<Step> {
-        if !known.may_shrink {
+        if !known.all_in_step {
             return None;
         }
         match state.leaving() {
@@ -150,7 +150,7 @@ pub(super) mod tests {
     }
 
     fn known() -> OtherStates {
-        OtherStates { may_shrink: true, has_moved: true, leaver: Some(NodeId(3)), ..OtherStates::default() }
+        OtherStates { all_in_step: true, has_moved: true, leaver: Some(NodeId(3)), ..OtherStates::default() }
     }
 
     #[test]
@@ -160,7 +160,7 @@ pub(super) mod tests {
         for expected in [Step::Begin(NodeId(3)), Step::Move, Step::End] {
             let step = Step::next(&state, &known());
             assert_eq!(step, Some(expected));
-            assert_eq!(Step::next(&state, &OtherStates { may_shrink: false, ..known() }), None);
+            assert_eq!(Step::next(&state, &OtherStates { all_in_step: false, ..known() }), None);
             state = expected.apply(state, &BTreeSet::new()).unwrap().0;
             assert_eq!(expected.apply(state.clone(), &BTreeSet::new()), None, "each step is taken once");
             if expected != Step::End {

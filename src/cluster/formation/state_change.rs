@@ -7,13 +7,13 @@ use crate::event::Notice;
 use crate::id::{Address, NodeId};
 use crate::membership::MemberInfo;
 use crate::message::WantedChange;
-use crate::message::encoding::encode_state;
 use crate::outbox::Outbox;
 use crate::random::Random;
 use crate::request::majority;
 use crate::ring::{Ring, RingError, RingMember};
 use crate::state::{ClusterState, MemberRecord};
 use crate::store::KeyspaceDefinition;
+use crate::stored_state::encode_state;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A queued change of the cluster state.

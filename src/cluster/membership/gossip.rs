@@ -6,6 +6,7 @@
 //! heartbeat voids them all. Late, repeated and reordered messages therefore do no harm.
 
 use super::info::MemberInfo;
+use super::note::{ClockNote, Note};
 use crate::NodeId;
 use std::fmt;
 use std::sync::Arc;
@@ -29,9 +30,31 @@ pub struct Gossip {
     /// Members that are silent, and who reported it.
     pub suspicions: Vec<Suspicion>,
     /// The highest mark that the sender remembers for each member's store. A mark grows with each write, so a
-    /// store whose own mark is lower is an older copy. Entries with non-member ids carry fields that 0.1.0
-    /// does not know; see `WIRE.md`.
+    /// store whose own mark is lower is an older copy.
     pub marks: Vec<(NodeId, u64)>,
+    /// The sender's note.
+    pub note: Note,
+    /// The sender's clocks. The node sets this and the next field for each recipient.
+    pub clocks: ClockNote,
+    /// A hash of the clears (deletions of whole keyspaces) that the sender knows; 0 if it knows none.
+    pub clear_digest: u64,
+}
+
+impl Gossip {
+    /// An answer that holds nothing but the entry of its sender.
+    pub fn new(cluster: u128, from: Entry) -> Gossip {
+        Gossip {
+            cluster,
+            answer: true,
+            from,
+            members: Vec::new(),
+            suspicions: Vec::new(),
+            marks: Vec::new(),
+            note: Note::default(),
+            clocks: ClockNote::default(),
+            clear_digest: 0,
+        }
+    }
 }
 
 /// What the sender knows of a member.

@@ -15,7 +15,7 @@
 //! |---|---|
 //! | `info`, `note`, `progress` | a node's description of itself |
 //! | `member` | what this node knows of a member, and how it merges news |
-//! | `gossip`, [`encoding`] | the message, and its encoding |
+//! | `gossip` | the message |
 //! | `detector` | the failure detector |
 //! | `conflict` | detects two nodes with one id |
 //! | `forgotten` | remembers removed members, so that gossip does not bring them back |
@@ -34,7 +34,6 @@
 mod config;
 mod conflict;
 mod detector;
-pub mod encoding;
 mod forgotten;
 mod gossip;
 mod info;
@@ -51,11 +50,9 @@ mod tests;
 
 pub use config::{GossipConfig, MEMBERS_MAX, SetupError, TEXT_MAX};
 pub use conflict::Conflict;
-pub use encoding::MalformedGossip;
 pub use gossip::{Entry, Gossip, GossipError, OBSERVERS_MAX, Suspicion, Target};
 pub use info::{MemberInfo, Status};
 pub use member::{Liveness, Member};
-pub(crate) use note::traits_among;
-pub use note::{Note, Vote};
+pub use note::{ClockNote, Note, Vote};
 pub use progress::CopyProgress;
 pub use state::{Change, Membership};

@@ -11,23 +11,6 @@ pub struct CopyProgress {
     pub seconds_left: Option<u32>,
 }
 
-/// This bit is always set, so that an encoded progress is never 0.
-const COPIES: u64 = 1 << 16;
-const HAS_TIME: u64 = 1 << 17;
-
-impl CopyProgress {
-    /// Encodes the progress as one number, which a [`Note`](super::Note) carries in a gossip mark.
-    pub(super) fn to_number(self) -> u64 {
-        let time = self.seconds_left.map_or(0, |seconds| HAS_TIME | u64::from(seconds) << 32);
-        COPIES | u64::from(self.per_mille) | time
-    }
-
-    pub(super) fn of_number(number: u64) -> CopyProgress {
-        let seconds_left = (number & HAS_TIME != 0).then_some((number >> 32) as u32);
-        CopyProgress { per_mille: (number as u16).min(1000), seconds_left }
-    }
-}
-
 impl fmt::Display for CopyProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} %, ", self.per_mille / 10)?;
@@ -46,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn progress_is_sent_and_shown() {
+    fn progress_is_shown() {
         for (per_mille, seconds_left, text) in [
             (0, None, "0 %, time left unknown"),
             (425, Some(12), "42 %, about 12 s left"),
@@ -55,7 +38,6 @@ mod tests {
             (1000, None, "100 %, and checks it"),
         ] {
             let progress = CopyProgress { per_mille, seconds_left };
-            assert_eq!(CopyProgress::of_number(progress.to_number()), progress);
             assert_eq!(progress.to_string(), text);
         }
     }

@@ -5,7 +5,7 @@ use super::config::MEMBERS_MAX;
 use super::detector;
 use super::gossip::{Entry, Gossip, GossipError, Target};
 use super::member::{Member, MergeResult};
-use super::note::{Note, Vote, traits_among};
+use super::note::Vote;
 use super::state::{Change, Membership};
 use crate::NodeId;
 use std::time::Duration;
@@ -38,15 +38,8 @@ impl Membership {
             sender.skew.note(gossip.from.info.wall_ms, wall_ms);
         }
         self.merge_suspicions(gossip);
-        if self.members.contains_key(&gossip.from.info.id)
-            && let Some(note) = Note::among(&gossip.marks, gossip.from.info.id)
-        {
-            let sender = gossip.from.info.id;
-            self.notes.insert(sender, note);
-            match traits_among(&gossip.marks, sender) {
-                Some(traits) => self.traits.insert(sender, traits),
-                None => self.traits.remove(&sender),
-            };
+        if self.members.contains_key(&gossip.from.info.id) {
+            self.notes.insert(gossip.from.info.id, gossip.note);
         }
         for (id, number) in &gossip.marks {
             if self.permanent.contains(id) {
@@ -80,9 +73,7 @@ impl Membership {
             // Reset the parts of the note that described the process before the restart.
             if let Some(note) = self.notes.get_mut(&id) {
                 (note.drained, note.compared, note.copying, note.empty) = (false, 0, None, true);
-                if note.vote != Vote::None {
-                    note.vote = Vote::Lost;
-                }
+                note.vote = Vote::Lost;
             }
             changes.push(Change::Restarted(id));
         }
@@ -190,7 +181,7 @@ impl Membership {
             // The sender is not at the address that is known for its id.
             _ => Target::Address(from.info.peer.clone()),
         };
-        let marks = self.marks_to_send();
+        let marks = self.all_marks();
         out.push((target, Gossip { members: newer, suspicions, marks, ..self.own_gossip(wall_ms) }));
     }
 }

@@ -75,7 +75,7 @@ impl Membership {
         self.me.advanced_at = now;
         let duplicates = self.conflicts.duplicates(now, self.config.suspect_after);
         let members = self.members.values().map(|member| member.entry(now)).chain(duplicates).collect();
-        let (suspicions, marks) = (self.suspicions(), self.marks_to_send());
+        let (suspicions, marks) = (self.suspicions(), self.all_marks());
         let gossip = Gossip { answer: false, members, suspicions, marks, ..self.own_gossip(wall_ms) };
         for target in self.choose_targets() {
             out.push((target, gossip.clone()));
@@ -94,18 +94,17 @@ impl Membership {
 
     /// This node's own entry for a member at `address`, which then gossips with this node.
     pub(crate) fn introduce(&mut self, address: String, wall_ms: u64) -> (Target, Gossip) {
-        let marks = self.marks_to_send();
+        let marks = self.all_marks();
         (Target::Address(address), Gossip { answer: false, marks, ..self.own_gossip(wall_ms) })
     }
 
-    /// An answer that holds only this node's own entry.
+    /// An answer that holds only this node's own entry and note.
     pub(super) fn own_gossip(&mut self, wall_ms: u64) -> Gossip {
         if self.me.info.wall_ms != wall_ms {
             Arc::make_mut(&mut self.me.info).wall_ms = wall_ms;
         }
         let from = Entry { info: self.me.info.clone(), heartbeat: self.me.heartbeat, silent: Duration::ZERO };
-        let (members, suspicions, marks) = Default::default();
-        Gossip { cluster: self.cluster, answer: true, from, members, suspicions, marks }
+        Gossip { note: self.my_note, ..Gossip::new(self.cluster, from) }
     }
 
     /// Chooses the recipients of a round: random members that are not down. Sometimes adds a member that is

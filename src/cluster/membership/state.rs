@@ -6,7 +6,7 @@ use super::forgotten::Forgotten;
 use super::gossip::Entry;
 use super::info::{MemberInfo, Status};
 use super::member::{Liveness, Member};
-use super::note::{Note, id_of_traits};
+use super::note::Note;
 use crate::tree::CollectTree;
 use crate::{NodeId, Random};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,8 +54,6 @@ pub struct Membership {
     pub(super) my_note: Note,
     /// The notes of the other members.
     pub(super) notes: BTreeMap<NodeId, Note>,
-    /// The [traits](Membership::tell_traits) of all members, this node among them.
-    pub(super) traits: BTreeMap<NodeId, u64>,
     pub(super) random: Random,
     pub(super) last_tick: Duration,
     pub(super) next_round: Duration,
@@ -97,7 +95,6 @@ impl Membership {
             marks: BTreeMap::new(),
             my_note: Note::default(),
             notes: BTreeMap::new(),
-            traits: BTreeMap::new(),
             random: Random::new(seed),
             last_tick: now,
             next_round: now,
@@ -231,32 +228,14 @@ impl Membership {
         self.my_note = note;
     }
 
-    /// The note of a member, once it has sent gossip to this node. Nodes of 0.1.0 send none.
+    /// The note of a member, once it has sent gossip to this node.
     pub fn note(&self, id: NodeId) -> Option<Note> {
         self.notes.get(&id).copied()
-    }
-
-    /// Sets this node's *traits*: bits that travel with its note, and that this module does not read.
-    pub(crate) fn tell_traits(&mut self, traits: u64) {
-        self.traits.insert(self.me.info.id, traits);
-    }
-
-    /// The traits of a member, once it has sent gossip to this node. Releases before 0.1.2 send none.
-    pub(crate) fn traits(&self, id: NodeId) -> Option<u64> {
-        self.traits.get(&id).copied()
     }
 
     /// Replaces the seed addresses.
     pub(crate) fn set_seeds(&mut self, addresses: Vec<String>) {
         self.config.seeds = addresses;
-    }
-
-    /// Returns the marks for a gossip message: this node's encoded note, followed by all known marks. The
-    /// note comes first because the encoder drops the last entries if there are too many.
-    pub(super) fn marks_to_send(&self) -> Vec<(NodeId, u64)> {
-        let me = self.me.info.id;
-        let traits = self.traits(me).map(|traits| (id_of_traits(me), traits));
-        self.my_note.to_marks(me).chain(traits).chain(self.all_marks()).collect()
     }
 
     /// The conflicts that were found and not cleared, by id.

@@ -1,4 +1,4 @@
-//! The messages between nodes. [`WIRE.md`](../WIRE.md) specifies their encoding, which is in `encoding`.
+//! The messages between nodes. [`encoding`] turns them into Protocol Buffers.
 
 pub mod encoding;
 
@@ -12,6 +12,9 @@ use crate::ring::Token;
 use crate::state::ClusterState;
 use crate::store::{CopiedLeaves, DigestRange, KeyList, KeyspaceId, Page, Parts, Record, StoreFailure, Vote};
 use esker::{Durability, Slice};
+
+/// The largest number of ranges that a message compares or copies, and of leaves whose keys it asks for.
+pub(crate) const RANGES_MAX: usize = 1024;
 
 /// Identifies a *question*: a request from one node to another. The sender chooses the number, and the answer
 /// repeats it.
@@ -40,6 +43,12 @@ pub enum Message {
     Join(MemberInfo),
     /// The answer to [`Join`](Message::Join): an identity, or why the node cannot join.
     Joined(Result<JoinAnswer, String>),
+    /// Tells a node why it gets no other answer: what its join waits for, or that it is of another cluster.
+    /// Only a node of a cluster with data sends it.
+    Notice {
+        /// A sentence for the operator.
+        why: String,
+    },
     /// Asks the leader to seal the ring: to assign the keys to nodes, so that writes can begin.
     SealWanted,
     /// The sender's cluster state, for nodes with an older one.
@@ -212,15 +221,14 @@ pub enum Message {
         result: Result<Page, Refusal>,
     },
     /// Asks for a clock that covers every write that the receiver has in a keyspace. The answer is a
-    /// `ReadAnswer` with this clock and no siblings. Sent only to nodes that support it.
+    /// `ReadAnswer` with this clock and no siblings.
     Known {
         /// The sender's number for the question.
         question: QuestionId,
         /// The keyspace.
         keyspace: KeyspaceId,
     },
-    /// Asks for digests of the leaves (ranges of keys) that sender and receiver both store. Sent only to
-    /// nodes that support it.
+    /// Asks for digests of the leaves (ranges of keys) that sender and receiver both store.
     Compare {
         /// The sender's number for the question.
         question: QuestionId,
@@ -239,8 +247,7 @@ pub enum Message {
         /// The digests, in the order of the ranges.
         result: Result<Vec<Parts>, Refusal>,
     },
-    /// Asks for the keys of leaves (ranges of keys), because their digests differ. Sent only to nodes that
-    /// support it.
+    /// Asks for the keys of leaves (ranges of keys), because their digests differ.
     ListKeys {
         /// The sender's number for the question.
         question: QuestionId,
@@ -258,8 +265,7 @@ pub enum Message {
         /// The keys.
         result: Result<KeyList, Refusal>,
     },
-    /// Deletes, in one keyspace, every write that a clock covers. The answer is a `WriteAnswer`. Sent only to
-    /// nodes that support it.
+    /// Deletes, in one keyspace, every write that a clock covers. The answer is a `WriteAnswer`.
     Clear {
         /// The sender's number for the question.
         question: QuestionId,

@@ -4,7 +4,7 @@
 use super::absence::Absence;
 use super::peers::Peers;
 use crate::clocks::Clocks;
-use crate::cluster_view::{ClusterView, MemberView, SUPPORTS_CLEAR};
+use crate::cluster_view::{ClusterView, MemberView};
 use crate::config::{NodeConfig, protected};
 use crate::event::Notice;
 use crate::formation::Formation;
@@ -47,11 +47,6 @@ impl Cluster {
     /// Whether `node` is this one, or has sent gossip to it since it started.
     pub(super) fn has_heard(&self, node: NodeId) -> bool {
         node == self.view.me || self.peers.heard_from.contains(&node)
-    }
-
-    /// Whether all other members run a release that can change a keyspace's number of copies.
-    pub(super) fn all_resize(&self) -> bool {
-        self.view.others().all(|node| self.peers.note(node).is_some_and(|note| note.resizes))
     }
 
     /// The time of the slowest wall clock of all members, in milliseconds since 1970. 0 if a member has not
@@ -133,13 +128,13 @@ impl Cluster {
     ) {
         let Some(membership) = &self.peers.list else { return };
         // Before the ring is sealed, nothing can have been cleared.
-        let said = match self.view.ring {
+        let clear_digest = match self.view.ring {
             Some(_) => replica.clear_digest(out),
-            None => SUPPORTS_CLEAR,
+            None => 0,
         };
         for (target, mut gossip) in gossip {
-            gossip.marks.splice(..0, self.clocks.marks(&target, out.now.monotonic));
-            gossip.marks.insert(0, (NodeId::default(), said));
+            gossip.clocks = self.clocks.note(&target, out.now.monotonic);
+            gossip.clear_digest = clear_digest;
             let address = match target {
                 Target::Address(address) => Some(Address::from(address.as_str())),
                 // Another cluster may have the address of a former member now, and would take the gossip for
@@ -168,7 +163,7 @@ impl Cluster {
                 // requests.
                 let (ready, writable) =
                     info.map_or((true, true), |info| (info.status.ready, info.status.writable));
-                // A member of 0.1.0 does not say why it is not ready, so it may be empty.
+                // Only its own note says why a member is not ready. Without one, it may be empty.
                 let empty = !ready && note.is_none_or(|note| note.empty);
                 // Use the recorded address, not the one from gossip. A node that runs on a copy of the
                 // member's data directory would gossip a different address.
@@ -183,7 +178,7 @@ impl Cluster {
                 ready,
                 writable,
                 empty,
-                periods: note.and_then(|note| note.periods),
+                periods: note.map(|note| note.periods),
             };
             (member.id, entry)
         };

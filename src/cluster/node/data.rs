@@ -4,15 +4,14 @@
 use super::cluster::Cluster;
 use super::copying::Copying;
 use super::journals::JournalSweep;
-use super::peers::DELAYED;
 use crate::anti_entropy::AntiEntropy;
-use crate::cluster_view::{ClusterView, SUPPORTS_CLEAR};
+use crate::cluster_view::ClusterView;
 use crate::component::{Component, component_of};
 use crate::config::protected;
 use crate::coordinator::{Coordinator, NodeEnv, Requester};
 use crate::event::Ticket;
 use crate::handoff::Handoff;
-use crate::id::{Address, NodeId};
+use crate::id::Address;
 use crate::membership::Gossip;
 use crate::message::{Message, Refusal};
 use crate::outbox::Outbox;
@@ -121,8 +120,8 @@ impl Data {
         let copies = |node| peers.note(node).is_some_and(|note| note.copying.is_some());
         let latency = &mut self.coordinator.client_latency;
         latency.tick(self.copying.rebuild.is_some() || others().any(copies), now);
-        let are_delayed = latency.is_raised
-            || others().filter_map(|node| peers.traits(node)).any(|traits| traits & DELAYED != 0);
+        let are_delayed =
+            latency.is_raised || others().filter_map(|node| peers.note(node)).any(|note| note.delays_clients);
         self.copying.clients = Clients { served: self.replica.served, are_delayed };
     }
 
@@ -229,22 +228,13 @@ impl Data {
         }
     }
 
-    /// Compares the sender's clear digest with this node's. The digest is a hash of the whole-keyspace
-    /// deletions that a node knows, and travels in `Gossip::marks` under id 0. If the digests differ, one
-    /// node has missed a clear, so this node sends all of its own.
-    pub(super) fn compare_clear_digest(
-        &mut self,
-        gossip: &Gossip,
-        view: &mut ClusterView,
-        out: &mut Outbox<'_>,
-    ) {
-        let (from, mut marks) = (gossip.from.info.id, gossip.marks.iter());
-        let said = marks.find(|(id, _)| *id == NodeId::default()).map_or(0, |(_, said)| *said);
-        view.clear_digests.insert(from, said);
-        if said & SUPPORTS_CLEAR != 0
-            && view.ring.is_some()
+    /// Compares the sender's clear digest with this node's. If they differ, one node has missed a clear, so
+    /// this node sends all of its own.
+    pub(super) fn compare_clear_digest(&mut self, gossip: &Gossip, view: &ClusterView, out: &mut Outbox<'_>) {
+        let from = gossip.from.info.id;
+        if view.ring.is_some()
             && !view.address_mismatch
-            && said != self.replica.clear_digest(out)
+            && gossip.clear_digest != self.replica.clear_digest(out)
             && let Some(address) = view.address(from)
             && from != view.me
         {

@@ -39,8 +39,6 @@ pub(super) fn forget(
     let Cost { lacks_majority, risks } = cost_of_forgetting(cluster, state, &gone, is_ready);
     if lacks_majority {
         check_takeover(cluster, state, &gone)?;
-    } else {
-        check_releases(cluster, state, &gone)?;
     }
     if !risks.is_empty() && !force {
         return Err(format!(
@@ -54,25 +52,6 @@ pub(super) fn forget(
         gone.into_iter().for_each(|node| sender.want(WantedChange::Forget(node)));
     }
     Ok(())
-}
-
-/// Checks that the members that are up can lose these nodes together, and beside the change that is under
-/// way.
-fn check_releases(cluster: &Cluster, state: &ClusterState, gone: &[NodeId]) -> Result<(), String> {
-    // Every release can cancel the drain of a node that is down.
-    let lost =
-        gone.iter().filter(|node| !state.can_remove(**node) && state.leaving() != Some(**node)).count();
-    let is_old = |node: &NodeId| {
-        let is_up = *node != cluster.view.me && cluster.has_heard(*node) && !cluster.peers.is_down(*node);
-        is_up && !cluster.peers.mends(*node)
-    };
-    match state.voters().find(is_old) {
-        Some(node) if lost > usize::from(!state.is_changing()) => Err(format!(
-            "{} runs a release that forgets only one node at a time, and none during a change: upgrade it first",
-            cluster.name(node)
-        )),
-        _ => Ok(()),
-    }
 }
 
 /// Checks that this node has the newest cluster state among the members that remain.

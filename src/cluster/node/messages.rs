@@ -4,7 +4,6 @@
 use super::Node;
 use super::address::{is_fenced, on_moved_member};
 use super::cluster::Cluster;
-use super::peers::{AWAITS_LOSS, DECIDED, DELAYED, MENDS, traits_of_rate};
 use super::report::join_delay_text;
 use super::strangers::send_notice;
 use crate::config::protected;
@@ -12,7 +11,7 @@ use crate::coordinator::Requester;
 use crate::event::{Effect, Moment, Notice};
 use crate::formation::Heard;
 use crate::id::{Address, NodeId};
-use crate::membership::{Change, Entry, Gossip, Note, Status, Target, traits_among};
+use crate::membership::{Change, Entry, Gossip, Note, Status, Target};
 use crate::message::{Envelope, Message, Refusal};
 use crate::request::Response;
 use crate::store::{KeyspaceId, Vote};
@@ -218,7 +217,7 @@ impl Node {
             list.receive(now.monotonic, self.cluster.clocks.walls.own_millis, gossip, &mut answers);
         if let Some(member) = self.cluster.view.members.get_mut(&info.id) {
             let note = list.note(info.id);
-            member.periods = note.and_then(|note| note.periods);
+            member.periods = note.map(|note| note.periods);
             member.empty = !member.ready && note.is_none_or(|note| note.empty);
         }
         if received.is_ok() && info.id != self.cluster.view.me {
@@ -233,7 +232,7 @@ impl Node {
         if cluster.view.members.contains_key(&info.id) {
             cluster.peers.heard_from.insert(info.id);
             self.identity.check_remembered_mark(cluster, &mut self.data.replica, out);
-            self.data.compare_clear_digest(gossip, &mut cluster.view, out);
+            self.data.compare_clear_digest(gossip, &cluster.view, out);
             let (me, actor) = (cluster.view.me, self.identity.stored.actor);
             let knows = |entry: &Entry| entry.info.id == me && entry.info.incarnation == actor.0;
             if gossip.members.iter().any(knows) {
@@ -246,7 +245,7 @@ impl Node {
                 info.status.ring_epoch,
                 cluster.peers.knows_promises(info.id),
             );
-            if traits_among(&gossip.marks, info.id).is_some_and(|traits| traits & DECIDED != 0) {
+            if gossip.note.keyspaces_decided {
                 cluster.formation.on_keyspaces_decided(info.status.ring_epoch);
             }
         }
@@ -272,33 +271,23 @@ impl Node {
         let has_done_its_part = ring_change.has_done_its_part(cluster, data, departure);
         let note = Note {
             empty: identity.stored.empty,
-            periods: Some(data.settling.report()),
-            grows: true,
-            shrinks: true,
-            resizes: true,
+            periods: data.settling.report(),
             leaves: departure.wants_to_give_up(cluster),
             drained: ring_change.is_drained(cluster, data),
             compared: if has_done_its_part { status.ring_epoch } else { 0 },
             vote: cluster.vote(&identity.stored),
             copying: data.copying.progress,
+            copy_rate: data.copying.rebuild.as_ref().map_or(0, |rebuild| rebuild.rate()),
+            awaits_loss: data.copying.obstacle().is_some()
+                || data.anti_entropy.inquiries.obstacle().is_some()
+                || cluster.forgotten_text().is_some(),
+            keyspaces_decided: cluster.formation.undecided().is_empty(),
+            delays_clients: data.coordinator.client_latency.is_raised,
+            announced: cluster.peers.announced,
         };
-        let awaits_loss = data.copying.obstacle().is_some()
-            || data.anti_entropy.inquiries.obstacle().is_some()
-            || cluster.forgotten_text().is_some();
         let Some(list) = &mut cluster.peers.list else { return };
         list.update_me(|mine| *mine = status);
         list.tell(note);
-        let decided = if cluster.formation.undecided().is_empty() { DECIDED } else { 0 };
-        let delayed = if data.coordinator.client_latency.is_raised { DELAYED } else { 0 };
-        let rate = data.copying.rebuild.as_ref().map_or(0, |rebuild| traits_of_rate(rebuild.rate()));
-        list.tell_traits(
-            cluster.peers.drivers_traits
-                | MENDS
-                | delayed
-                | rate
-                | decided
-                | if awaits_loss { AWAITS_LOSS } else { 0 },
-        );
         let mut gossip = Vec::new();
         let changes = list.tick(now.monotonic, cluster.clocks.walls.own_millis, &mut gossip);
         self.on_round(now, gossip, changes, effects);

@@ -218,11 +218,7 @@ impl Node {
             Event::AllowMove(node) => self.sender.want(WantedChange::AllowMove(node)),
             Event::Replace { member, address } => self.sender.want(WantedChange::Replace { member, address }),
             Event::ChangeKeyspace { name, mode, replicas } => {
-                // A resize in progress proves that all members support resizing. So it can be cancelled even
-                // if a member is silent.
-                if cluster.view.resize.is_some() || cluster.all_resize() {
-                    self.sender.want(WantedChange::ChangeKeyspace { name, mode, replicas });
-                }
+                self.sender.want(WantedChange::ChangeKeyspace { name, mode, replicas });
             }
             Event::Repair(keyspace) => data.anti_entropy.repair(keyspace),
             Event::Drain => self.drain(true),

@@ -2,7 +2,6 @@
 
 use super::Node;
 use super::forget::{cost_of_forgetting, forget};
-use super::peers::{DRIVER_SHIFT, rate_of_traits};
 use super::report::{self, NodeStatus, NodeView, Problem};
 use crate::causality::ConflictMode;
 use crate::clocks::TimeOfDay;
@@ -23,10 +22,9 @@ impl Node {
         NodeView { cluster, view, data, departure, strangers, sender, has_done_its_part, verify_until, now }
     }
 
-    /// How many bytes of keys and values a member has lately copied in a second. `None` if it copies nothing,
-    /// or does not tell.
+    /// How many bytes of keys and values a member has lately copied in a second. `None` if it copies nothing.
     pub fn copy_rate(&self, member: NodeId) -> Option<u64> {
-        self.cluster.peers.traits(member).map(rate_of_traits).filter(|rate| *rate > 0)
+        self.cluster.peers.note(member).map(|note| note.copy_rate).filter(|rate| *rate > 0)
     }
 
     /// Whether [`take_copied`](Node::take_copied) would return records.
@@ -84,26 +82,20 @@ impl Node {
         if self.cluster.state().is_none() {
             return Err("this node is not part of a cluster yet".to_owned());
         }
-        // Linearizable keyspaces and resizing arrived in the same release, so one check covers both.
-        if mode == ConflictMode::Linearizable && !self.cluster.all_resize() {
-            return Err(
-                "a member was not heard from yet, or its release has no linearizable keyspaces".to_owned()
-            );
-        }
         let name = name.to_owned();
         self.sender.want(WantedChange::DefineKeyspace { name, mode, replicas });
         Ok(())
     }
 
-    /// Sets 48 bits that this node passes to all members in its gossip. The driver says what they mean.
+    /// Sets bits that this node passes to all members in its gossip. The driver says what they mean.
     pub fn announce(&mut self, bits: u64) {
-        self.cluster.peers.drivers_traits = bits << DRIVER_SHIFT;
+        self.cluster.peers.announced = bits;
     }
 
-    /// What each other member has [announced](Node::announce). Members that are down, that have not been
-    /// heard from, or whose release announces nothing are left out.
+    /// What each other member has [announced](Node::announce). Members that are down or have not been
+    /// heard from are left out.
     pub fn announced(&self) -> Vec<(NodeId, u64)> {
-        report::traits_of_others(&self.cluster).map(|(node, traits)| (node, traits >> DRIVER_SHIFT)).collect()
+        report::notes_of_others(&self.cluster).map(|(node, note)| (node, note.announced)).collect()
     }
 
     /// Asks the cluster to go on without the members `gone`. Each must be down, unless it has no data yet.

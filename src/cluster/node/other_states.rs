@@ -27,13 +27,14 @@ pub(super) fn other_states(
     let told_since_loss =
         |node| Some(peers.reported_epochs.get(&node).filter(|(_, known)| *known == actor)?.0);
     let keeps = |epoch: &u64| *epoch >= state.epoch;
-    let may_grow = |node| peers.is_alive(node) && told(node).as_ref().is_some_and(keeps) && note(node).grows;
+    // A change ends by the notes of the members, so it begins only if they reach this node.
+    let is_heard = |node| peers.is_alive(node) && peers.note(node).is_some();
+    let is_in_step = |node| is_heard(node) && told(node).as_ref().is_some_and(keeps);
     let has_done_its_part = |node| peers.note(node).is_some_and(|note| note.compared == state.epoch);
     let is_ready = |node| peers.info(node).is_some_and(|info| info.status.ready);
-    let follows = |node: &NodeId| matches!(note(*node).vote, Vote::None | Vote::Follows);
+    let follows = |node: &NodeId| peers.note(*node).is_none_or(|note| note.vote == Vote::Follows);
     let members = || state.voters().filter(|id| *id != view.me);
     let present = || members().filter(|id| !absent.contains(id));
-    let may_grow_all = present().all(may_grow);
     OtherStates {
         vote,
         stored: members().filter(follows).filter_map(told).filter(keeps).count(),
@@ -43,15 +44,11 @@ pub(super) fn other_states(
         // A copy of the leader's directory at another address must not create epochs.
         address_mismatch: view.address_mismatch,
         down: members().chain(state.joining()).filter(|node| peers.is_down(*node)).collect(),
-        // A member that is down may never return, so nothing can wait for its upgrade.
-        all_mend: members().all(|node| peers.is_down(node) || peers.mends(node)),
-        may_grow: may_grow_all,
+        all_in_step: present().all(is_in_step),
         has_moved: present().all(has_done_its_part),
-        may_shrink: may_grow_all && present().all(|node| note(node).shrinks),
-        may_resize: may_grow_all && absent.is_empty() && members().all(|node| note(node).resizes),
         leaver: present().find(|node| note(*node).leaves && has_done_its_part(*node)),
         drained: members().find(|node| note(*node).drained),
-        has_copied: state.joining().is_some_and(|node| may_grow(node) && is_ready(node)),
+        has_copied: state.joining().is_some_and(|node| is_in_step(node) && is_ready(node)),
         absent,
         ..leaders(state, peers, view.me, vote)
     }
@@ -64,10 +61,8 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
     let note = |node: NodeId| peers.note(node).unwrap_or_default();
     let is_up = |node: NodeId| node == me || peers.liveness(node).is_some_and(|l| l != Liveness::Down);
     let vote = |node: NodeId| if node == me { my_vote } else { note(node).vote };
-    let members = state.members.iter().map(|member| member.id);
-    let knows_claims = members.filter(|node| vote(*node) != Vote::None).collect_tree();
     if state.ring.is_none() {
-        return OtherStates { acting: Some(state.founder), knows_claims, ..OtherStates::default() };
+        return OtherStates { acting: Some(state.founder), ..OtherStates::default() };
     }
     let promises = |node: &NodeId| matches!(vote(*node), Vote::Promised | Vote::Follows);
     let new_address = |node: NodeId| {
@@ -84,7 +79,9 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
     let stays = |node: &NodeId| is_up(*node) && !leaves(*node);
     // If most members have moved, the leader records the new addresses, even if it has moved itself.
     let is_reachable = is_at_home(&state.founder) || are_too_few;
-    let can_lead = stays(&state.founder) && vote(state.founder) != Vote::Lost && is_reachable;
+    let is_lost =
+        if state.founder == me { my_vote == Vote::Lost } else { !peers.knows_promises(state.founder) };
+    let can_lead = stays(&state.founder) && !is_lost && is_reachable;
     let successor = || {
         // A node at another address needs a majority to take over. Until then it would only keep the leader
         // from recording that address.
@@ -97,7 +94,7 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
         is_rejected: promising.iter().any(|node| *node != me && vote(*node) == Vote::Promised),
         new_addresses: promising.iter().copied().filter_map(new_address).collect_tree(),
         promising,
-        knows_claims,
+
         ..OtherStates::default()
     }
 }

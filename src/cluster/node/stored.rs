@@ -61,7 +61,7 @@ impl Node {
         let new = Node::new(config, identity, None, Default::default(), Vec::new(), seed, now);
         let old = std::mem::replace(self, new);
         self.sender.last_number = old.sender.last_number;
-        self.cluster.peers.drivers_traits = old.cluster.peers.drivers_traits;
+        self.cluster.peers.announced = old.cluster.peers.announced;
         self.strangers = old.strangers.after_dissolving(&mut self.cluster);
         let why = "this node joins another cluster; ask again later";
         old.queue.reject_all(why, &mut self.sender.outbox(now, effects));

@@ -6,20 +6,17 @@
 //! the first one. A cluster with data never does: its claimed node is not ready, and takes no new node.
 //!
 //! A node of a cluster with data answers strangers with a *notice*: a sentence that says why they get nothing
-//! else. It travels as the answer to a forwarded request with the number 0, which 0.1.0 and 0.1.1 ignore.
+//! else.
 
 use super::cluster::Cluster;
 use super::identity::OwnIdentity;
 use crate::event::Notice;
 use crate::id::Address;
 use crate::membership::Gossip;
-use crate::message::{Envelope, Message, QuestionId};
+use crate::message::{Envelope, Message};
 use crate::outbox::Outbox;
-use crate::request::{Rejection, Response};
 use crate::store::Identity;
 use std::time::Duration;
-
-const NOTICE: QuestionId = QuestionId(0);
 
 /// A claim is reported for this long. Members try an address that does not answer every few seconds.
 const CLAIM_LASTS: Duration = Duration::from_secs(60);
@@ -55,13 +52,7 @@ impl Strangers {
             (0, Message::Gossip(_) | Message::StateKept { .. }) => {
                 cluster.formation.on_invited(reply_to, &cluster.config)
             }
-            (
-                0,
-                Message::ForwardAnswer {
-                    question: NOTICE,
-                    response: Response::Rejected(Rejection::NotReady(why)),
-                },
-            ) => {
+            (0, Message::Notice { why }) => {
                 cluster.formation.on_join_delayed(theirs, reply_to.clone(), why.clone(), out.now.monotonic);
             }
             // A member may mistake this empty node for the leader, and pass on a request to join. A refusal
@@ -77,7 +68,7 @@ impl Strangers {
                 self.on_claim((theirs, reply_to), gossip, cluster, identity, out);
             }
             // The founder has gone to a cluster with data, and nobody else can seal this one.
-            (_, Message::ForwardAnswer { question: NOTICE, .. })
+            (_, Message::Notice { .. })
                 if cluster.state().and_then(|state| cluster.view.address(state.founder))
                     == Some(reply_to) =>
             {
@@ -189,6 +180,6 @@ pub(super) fn claim(address: &Address, cluster: &Cluster, out: &mut Outbox<'_>) 
 /// Tells the node at `to` why it gets no other answer, if this node's cluster has data.
 pub(super) fn send_notice(to: &Address, why: String, cluster: &Cluster, out: &mut Outbox<'_>) {
     if cluster.formation.is_sealed() {
-        out.send(to, Message::ForwardAnswer { question: NOTICE, response: Response::not_ready(why) });
+        out.send(to, Message::Notice { why });
     }
 }

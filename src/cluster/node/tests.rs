@@ -133,12 +133,10 @@ impl Bench {
     /// Delivers gossip from another member.
     fn receive_gossip(&mut self, from: u64, status: Status, marks: &[(u64, u64)], others: Vec<Entry>) {
         let gossip = Gossip {
-            cluster: CLUSTER,
             answer: false,
-            from: entry(from, 1, 10 + self.now.as_millis() as u64, status),
             members: others,
-            suspicions: Vec::new(),
             marks: marks.iter().map(|(id, number)| (NodeId(*id), *number)).collect(),
+            ..Gossip::new(CLUSTER, entry(from, 1, 10 + self.now.as_millis() as u64, status))
         };
         self.receive(from, Message::Gossip(gossip));
     }

@@ -6,7 +6,7 @@ use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::id::NodeId;
 use crate::message::Message;
-use crate::message::encoding::limits::RANGES_MAX;
+use crate::message::RANGES_MAX;
 use crate::outbox::Outbox;
 use crate::store::{COPIED_RECORDS, KeyspaceId, PAGE_BYTES, leaf_of};
 use crate::window::Window;
@@ -65,11 +65,6 @@ impl Rebuild {
             (source.window, self.has_failed) = (Window::default(), true);
         }
         if !view.is_in_step(node) {
-            return None;
-        }
-        if source.gained.is_none() && compares_with(node, view) && !view.has_heard_from(node) {
-            // Only its own gossip tells whether it runs 0.1.0.
-            source.is_held_back = true;
             return None;
         }
         if !self.is_of_gained && source.ask_for_promises(node, view, out) {
@@ -135,15 +130,12 @@ fn of_one_request(ranges: impl Iterator<Item = Range<u32>>) -> impl Iterator<Ite
 }
 
 /// Whether the rebuild of this whole store may skip the leaves for which `node` has the same digests. Only a
-/// member with all its data answers such a request, and 0.1.0 does not. While a ring changes, the shared
-/// leaves are not all that both store.
+/// member with all its data answers such a request. While a ring changes, the shared leaves
+/// are not all that both store.
 fn compares_with(node: NodeId, view: &ClusterView) -> bool {
     let is_steady =
         view.other_ring.is_none() && view.resize.is_none() && !view.is_copying && view.former_ring.is_none();
-    is_steady
-        && view.members.get(&view.me).is_some_and(|me| me.empty)
-        && view.is_readable(node)
-        && (view.members[&node].periods.is_some() || !view.has_heard_from(node))
+    is_steady && view.members.get(&view.me).is_some_and(|me| me.empty) && view.is_readable(node)
 }
 
 impl SourceProgress {

@@ -5,7 +5,6 @@
 use super::Replica;
 use super::pending::{OperationKind, PendingOperation};
 use crate::causality::VectorClock;
-use crate::cluster_view::SUPPORTS_CLEAR;
 use crate::component::Component;
 use crate::id::Address;
 use crate::message::Message;
@@ -48,9 +47,8 @@ impl Replica {
             .push_back((operation, PendingOperation::internal(OperationKind::RemoveCleared(keyspace), out)));
     }
 
-    /// Returns this node's *clear digest* for gossip: the `SUPPORTS_CLEAR` bit, which announces support for
-    /// [`Message::Clear`], and a hash of all clears that the store knows. The first call only starts reading
-    /// the clears from the store, and returns just the bit.
+    /// Returns this node's *clear digest* for gossip: a hash of all clears that the store knows, or 0 if it
+    /// knows none. The first call only starts reading the clears from the store, and returns 0.
     pub(crate) fn clear_digest(&mut self, out: &mut Outbox<'_>) -> u64 {
         let Some(cleared) = &self.cleared else {
             self.cleared = Some(BTreeMap::new());
@@ -59,7 +57,7 @@ impl Replica {
                 PendingOperation::internal(OperationKind::ReadClears, out),
                 out,
             );
-            return SUPPORTS_CLEAR;
+            return 0;
         };
         let mut bytes = Vec::new();
         for (keyspace, clock) in cleared {
@@ -69,8 +67,7 @@ impl Replica {
                 bytes.extend_from_slice(&dot.counter.to_le_bytes());
             }
         }
-        let digest = if bytes.is_empty() { 0 } else { xxh3_64(&bytes) << 8 };
-        digest | SUPPORTS_CLEAR
+        if bytes.is_empty() { 0 } else { xxh3_64(&bytes) }
     }
 
     /// Sends all known clears to a node whose clear digest differs.

@@ -37,9 +37,7 @@ pub enum Operation {
         /// Whether to return values.
         values: bool,
     },
-    /// Deletes all earlier writes to the keyspace. Concurrent writes may survive. Rejected as invalid unless
-    /// all nodes are known to support it. Nodes of 0.1.0 do not, so a cluster that has any must delete the
-    /// keys one by one.
+    /// Deletes all earlier writes to the keyspace. Concurrent writes may survive.
     Clear,
     /// Reads or changes keys of one [group](crate::consensus::Group) in one step. Only for linearizable
     /// keyspaces.

@@ -133,8 +133,7 @@ impl Settling {
         let reports = || view.reports().filter_map(|(_, report)| report);
         let mut next = self.stored;
         next.settled = reports().map(|other| other.settled).fold(next.settled, Period::max);
-        // Promise and verify only if every member has sent a report. A member without a report may run 0.1.0,
-        // which does not support watermarks.
+        // Promise and verify only if every member has sent a report.
         if reports().count() == view.others().count() {
             let reached = reached_millis.saturating_add(self.shift.millis(periods));
             let dates_back =

@@ -4,7 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use esker_cluster::ClusterState;
-use esker_cluster::message::encoding::{decode_state, encode_state};
+use esker_cluster::{decode_state, encode_state};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -9,7 +9,6 @@ use crate::metrics::Histogram;
 use crate::tasks;
 use crate::tls::Tls;
 use bytes::Bytes;
-use esker::Slice;
 use esker_cluster::ClusterState;
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::message::encoding::{MalformedMessage, decode_shared};
@@ -50,7 +49,7 @@ pub struct NodeHandle {
 }
 
 /// Why messages from another node were refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FrameFault {
     /// A message cannot be decoded. Only the messages before it were accepted.
     Malformed(MalformedMessage),
@@ -259,7 +258,7 @@ impl NodeHandle {
         let (mut messages, mut bytes, mut fault) = (Vec::with_capacity(frames.len()), 0, None);
         for frame in frames {
             let len = frame.len();
-            match decode_shared(Slice::from_owner(Arc::new(frame))) {
+            match decode_shared(frame) {
                 Ok(envelope) => {
                     bytes += len;
                     messages.push(envelope);

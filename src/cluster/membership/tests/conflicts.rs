@@ -107,14 +107,7 @@ fn old_messages_of_this_node_are_no_conflict_and_unknown_ones_are() {
         let from =
             Entry { info: Arc::new(super::simulator::info(2, 1, "b")), heartbeat: 1, silent: Duration::ZERO };
         let mine = Entry { info: Arc::new(info), heartbeat, silent: Duration::ZERO };
-        let gossip = Gossip {
-            cluster: CLUSTER,
-            answer: true,
-            from,
-            members: vec![mine],
-            suspicions: Vec::new(),
-            marks: Vec::new(),
-        };
+        let gossip = Gossip { members: vec![mine], ..Gossip::new(CLUSTER, from) };
         let changes = node.receive(ms(1), 0, &gossip, &mut Vec::new()).unwrap();
         changes.iter().any(|change| matches!(change, Change::Conflict(_)))
     };
@@ -154,14 +147,7 @@ fn a_node_of_another_cluster_is_rejected() {
     let mut ours = Membership::new(CLUSTER, info(1, 1, "a"), config.clone(), 1, Duration::ZERO).unwrap();
     let from = Entry { info: Arc::new(info(2, 1, "b")), heartbeat: 3, silent: Duration::ZERO };
     let other = Entry { info: Arc::new(info(3, 1, "c")), heartbeat: 3, silent: Duration::ZERO };
-    let mut gossip = Gossip {
-        cluster: 99,
-        answer: false,
-        from,
-        members: vec![other],
-        suspicions: Vec::new(),
-        marks: Vec::new(),
-    };
+    let mut gossip = Gossip { answer: false, members: vec![other], ..Gossip::new(99, from) };
     let mut out = Vec::new();
     let refused = ours.receive(secs(1), 5, &gossip, &mut out);
     assert_eq!(refused, Err(GossipError::OtherCluster { ours: CLUSTER, theirs: 99 }));

@@ -3,9 +3,9 @@
 
 mod conflicts;
 mod convergence;
-mod encoding;
 mod failure;
 mod ghosts;
 mod partition;
 mod rules;
 mod simulator;
+mod size;

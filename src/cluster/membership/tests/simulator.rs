@@ -4,8 +4,9 @@
 //! Each process has an address. It can be running, stopped or suspended, and it can use the id of another
 //! process. Messages go to the address that their sender knows, as in a real network.
 
-use super::super::encoding::{decode, encode};
 use super::super::{Change, Gossip, GossipConfig, Liveness, MemberInfo, Membership, Status, Target};
+use crate::message::encoding::{decode, encode};
+use crate::message::{Envelope, Message};
 use crate::{NodeId, Random};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -305,10 +306,22 @@ impl World {
     }
 
     fn through_bytes(&mut self, to: usize, gossip: Gossip) -> Gossip {
-        let mut bytes = Vec::new();
-        encode(&gossip, &mut bytes);
+        let bytes = bytes_of(&gossip);
         let at = self.now.as_nanos() as u64;
         self.trace = xxhash_rust::xxh3::xxh3_64_with_seed(&bytes, self.trace ^ at ^ to as u64);
-        decode(&bytes).unwrap()
+        let Message::Gossip(received) = decode(&bytes).unwrap().message else { panic!("it is no gossip") };
+        received
     }
+}
+
+/// Gossip as it is sent.
+pub(super) fn bytes_of(gossip: &Gossip) -> Vec<u8> {
+    let info = &gossip.from.info;
+    let message = Message::Gossip(gossip.clone());
+    let mut bytes = Vec::new();
+    encode(
+        &Envelope { cluster: CLUSTER, from: info.id, reply_to: info.peer.as_str().into(), message },
+        &mut bytes,
+    );
+    bytes
 }

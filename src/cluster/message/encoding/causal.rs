@@ -1,141 +1,108 @@
-//! The encoding of version vectors, contexts and sibling sets.
-//!
-//! ```text
-//!   clock    ┌───────┬──────────────────────────────┐
-//!            │ count │ count × (actor 8, counter 8) │   by actor, each once, no counter 0
-//!            └───────┴──────────────────────────────┘
-//!   set      ┌───────┬───────┬──────────────────┐
-//!            │ clock │ count │ count × sibling  │       by dot, each once, each covered by the clock
-//!            └───────┴───────┴──────────────────┘
-//!   context  ┌───────┬───────┬──────────────────────────────┐
-//!            │ clock │ count │ count × (actor 8, counter 8) │   by dot, each once, each covered by the clock
-//!            └───────┴───────┴──────────────────────────────┘
-//!   sibling  ┌─────────┬───────────┬──────┬────────────┬────────┬────────┬───────┐
-//!            │ actor 8 │ counter 8 │ what │ expires at │ hash 8 │ length │ bytes │
-//!            └─────────┴───────────┴──────┴────────────┴────────┴────────┴───────┘
-//!                         1 byte, bits:    if bit 7     values   values   values that
-//!                         see below        is set       only     only     are sent
-//! ```
-//! The low bits of `what`: 0 a tombstone, 1 a value without its bytes, 2 a value. The hash is sent with the
-//! value and checked against its bytes, so that a damaged value does not spread.
+//! The mapping of version vectors, contexts and sibling sets.
 
-use super::fields::{dot, put_dot};
-use super::limits::{CLOCK_MAX, SIBLINGS_MAX, VALUE_MAX};
-use super::malformed::{MalformedMessage, malformed};
-use crate::bytes::{Reader, Writer};
-use crate::causality::{Body, Content, Context, Sibling, SiblingSet, VectorClock};
+use super::field::{Field, Unpacked, message, pack_all, required};
+use super::malformed::MalformedMessage::{Invalid, UnknownKind};
+use super::proto::{self, sibling};
+use crate::causality::{Body, Content, Context, Dot, Sibling, SiblingSet, VectorClock};
+use esker::{MAX_VALUE_LEN, Slice};
 use xxhash_rust::xxh3::xxh3_64;
 
-const TOMBSTONE: u8 = 0;
-const ELSEWHERE: u8 = 1;
-const HERE: u8 = 2;
-const EXPIRES: u8 = 0x80;
+message!(Dot, proto::Dot, { actor, counter }, check: check_dot);
 
-/// The size of a dot.
-pub(super) const DOT_LEN: usize = 16;
-/// The smallest size of a sibling.
-const MIN_SIBLING_BYTES: usize = DOT_LEN + 1;
-/// The smallest size of a set: no actors, no siblings.
-pub(super) const MIN_SET_BYTES: usize = 2;
-
-/// Appends the encoding of a set, as in messages.
-pub fn encode_set(set: &SiblingSet, out: &mut Vec<u8>) {
-    put_set(&mut Writer::new(out), set);
-}
-
-/// Decodes a set.
-///
-/// # Errors
-/// Fails if the bytes are not what [`encode_set`] writes.
-pub fn decode_set(bytes: &[u8]) -> Result<SiblingSet, MalformedMessage> {
-    Reader::new(bytes).whole(set).map_err(malformed)
-}
-
-pub(super) fn put_clock(w: &mut Writer<'_>, clock: &VectorClock) {
-    w.list(clock.entries(), |w, dot| put_dot(w, *dot));
-}
-
-pub(super) fn clock(r: &mut Reader<'_>) -> Option<VectorClock> {
-    let dots = r.list(CLOCK_MAX, DOT_LEN, dot)?;
-    if !dots.is_sorted_by(|a, b| a.actor < b.actor) {
-        return r.wrong("the actors of a clock are not in order");
+/// Counters begin at 1. A clock uses 0 to mean that it covers no write of an actor.
+fn check_dot(dot: &Dot) -> Unpacked<()> {
+    if dot.counter == 0 {
+        return Err(Invalid("a counter is 0"));
     }
-    Some(dots.into_iter().collect())
+    Ok(())
 }
 
-pub(super) fn put_context(w: &mut Writer<'_>, context: &Context) {
-    put_clock(w, context.clock());
-    w.list(context.exceptions(), |w, dot| put_dot(w, *dot));
+fn is_listed(dot: Dot, clock: &VectorClock) -> bool {
+    clock.entry(dot.actor) >= dot.counter
 }
 
-pub(super) fn context(r: &mut Reader<'_>) -> Option<Context> {
-    let clock = clock(r)?;
-    let exceptions = r.list(SIBLINGS_MAX, DOT_LEN, dot)?;
-    if !exceptions.is_sorted_by(|a, b| a < b)
-        || !exceptions.iter().all(|dot| clock.entry(dot.actor) >= dot.counter)
-    {
-        return r.wrong("the exceptions of a context are not in order, or not covered by its clock");
+impl Field<Vec<proto::Dot>> for VectorClock {
+    fn pack(&self) -> Vec<proto::Dot> {
+        pack_all(self.entries())
     }
-    Some(Context::new(clock, exceptions))
-}
 
-pub(super) fn put_set(w: &mut Writer<'_>, set: &SiblingSet) {
-    put_clock(w, set.clock());
-    w.list(set.siblings(), put_sibling);
-}
-
-pub(super) fn set(r: &mut Reader<'_>) -> Option<SiblingSet> {
-    let clock = clock(r)?;
-    let siblings = r.list(SIBLINGS_MAX, MIN_SIBLING_BYTES, sibling)?;
-    if !siblings.is_sorted_by(|a, b| a.dot < b.dot) {
-        return r.wrong("the siblings of a set are not in order");
-    }
-    if !siblings.iter().all(|sibling| clock.entry(sibling.dot.actor) >= sibling.dot.counter) {
-        return r.wrong("a sibling is not covered by its clock");
-    }
-    Some(SiblingSet::from_parts(clock, siblings))
-}
-
-fn put_sibling(w: &mut Writer<'_>, sibling: &Sibling) {
-    put_dot(w, sibling.dot);
-    let what = match &sibling.content {
-        Content::Tombstone => TOMBSTONE,
-        Content::Value { body: Body::Elsewhere, .. } => ELSEWHERE,
-        Content::Value { body: Body::Here(_), .. } => HERE,
-    };
-    w.u8(if sibling.expires_at.is_some() { what | EXPIRES } else { what });
-    if let Some(end) = sibling.expires_at {
-        w.varint(end);
-    }
-    if let Content::Value { hash, len, body } = &sibling.content {
-        w.u64(*hash);
-        match body {
-            Body::Here(bytes) => w.bytes(bytes),
-            Body::Elsewhere => w.varint(*len),
+    fn unpack(packed: Vec<proto::Dot>) -> Unpacked<Self> {
+        let dots: Vec<Dot> = Field::unpack(packed)?;
+        if !dots.is_sorted_by(|a, b| a.actor < b.actor) {
+            return Err(Invalid("the actors of a clock are not in order"));
         }
+        Ok(dots.into_iter().collect())
     }
 }
 
-fn sibling(r: &mut Reader<'_>) -> Option<Sibling> {
-    let dot = dot(r)?;
-    let what = r.u8()?;
-    let expires_at = if what & EXPIRES == 0 { None } else { Some(r.varint()?) };
-    let content = match what & !EXPIRES {
-        TOMBSTONE => Content::Tombstone,
-        ELSEWHERE => match (r.u64()?, r.number::<u32>()?) {
-            (_, len) if len as usize > VALUE_MAX => return r.wrong("a length is beyond its limit"),
-            (hash, len) => Content::Value { hash, len, body: Body::Elsewhere },
-        },
-        HERE => {
-            let hash = r.u64()?;
-            let bytes = r.slice(VALUE_MAX)?;
-            if xxh3_64(&bytes) != hash {
-                return r.wrong("a value does not have its hash");
+impl Field<proto::Context> for Context {
+    fn pack(&self) -> proto::Context {
+        proto::Context { clock: self.clock().pack(), exceptions: pack_all(self.exceptions()) }
+    }
+
+    fn unpack(packed: proto::Context) -> Unpacked<Self> {
+        let clock = VectorClock::unpack(packed.clock)?;
+        let exceptions: Vec<Dot> = Field::unpack(packed.exceptions)?;
+        if !exceptions.is_sorted_by(|a, b| a < b) || !exceptions.iter().all(|dot| is_listed(*dot, &clock)) {
+            return Err(Invalid("the exceptions of a context are not in order, or not covered by its clock"));
+        }
+        Ok(Context::new(clock, exceptions))
+    }
+}
+required!(Context, proto::Context);
+
+impl Field<proto::SiblingSet> for SiblingSet {
+    fn pack(&self) -> proto::SiblingSet {
+        proto::SiblingSet { clock: self.clock().pack(), siblings: pack_all(self.siblings()) }
+    }
+
+    fn unpack(packed: proto::SiblingSet) -> Unpacked<Self> {
+        let clock = VectorClock::unpack(packed.clock)?;
+        let siblings: Vec<Sibling> = Field::unpack(packed.siblings)?;
+        if !siblings.is_sorted_by(|a, b| a.dot < b.dot) {
+            return Err(Invalid("the siblings of a set are not in order"));
+        }
+        if !siblings.iter().all(|sibling| is_listed(sibling.dot, &clock)) {
+            return Err(Invalid("a sibling is not covered by its clock"));
+        }
+        Ok(SiblingSet::from_parts(clock, siblings))
+    }
+}
+required!(SiblingSet, proto::SiblingSet);
+
+impl Field<proto::Sibling> for Sibling {
+    fn pack(&self) -> proto::Sibling {
+        let (hash, content) = match &self.content {
+            Content::Tombstone => (0, sibling::Content::Tombstone(proto::Nothing {})),
+            Content::Value { hash, len, body: Body::Elsewhere } => (*hash, sibling::Content::ValueLen(*len)),
+            Content::Value { hash, body: Body::Here(bytes), .. } => {
+                (*hash, sibling::Content::Value(bytes.pack()))
             }
-            // The cast is safe: the length is at most `VALUE_MAX`.
-            Content::Value { hash, len: bytes.len() as u32, body: Body::Here(bytes) }
-        }
-        _ => return r.wrong("a sibling is neither a value nor a tombstone"),
-    };
-    Some(Sibling { dot, content, expires_at })
+        };
+        proto::Sibling { dot: self.dot.pack(), expires_at: self.expires_at, hash, content: Some(content) }
+    }
+
+    fn unpack(packed: proto::Sibling) -> Unpacked<Self> {
+        let hash = packed.hash;
+        let content = match packed.content.ok_or(UnknownKind("Content"))? {
+            sibling::Content::Tombstone(_) => Content::Tombstone,
+            sibling::Content::ValueLen(len) => {
+                Content::Value { hash, len: value_len(len as usize)?, body: Body::Elsewhere }
+            }
+            sibling::Content::Value(bytes) => {
+                if xxh3_64(&bytes) != hash {
+                    return Err(Invalid("a value does not have its hash"));
+                }
+                Content::Value { hash, len: value_len(bytes.len())?, body: Body::Here(Slice::unpack(bytes)?) }
+            }
+        };
+        Ok(Sibling { dot: Field::unpack(packed.dot)?, content, expires_at: packed.expires_at })
+    }
+}
+
+fn value_len(len: usize) -> Unpacked<u32> {
+    if len > MAX_VALUE_LEN {
+        return Err(Invalid("a value is longer than any store can have it"));
+    }
+    Ok(len as u32)
 }

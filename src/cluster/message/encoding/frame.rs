@@ -1,77 +1,59 @@
-//! The frame around every message, with its header and checksum.
+//! A *frame*: one message with its sender, and a checksum.
 //!
-//! ```text
-//!   ┌────────┬─────────┬──────┬────────────┬────────┬──────────┬─────────┬──────────┐
-//!   │ "ESKP" │ version │ kind │ cluster 16 │ from 8 │ reply to │ message │ crc32c 4 │
-//!   │   4    │    1    │  1   │            │        │   text   │         │          │
-//!   └────────┴─────────┴──────┴────────────┴────────┴──────────┴─────────┴──────────┘
-//! ```
-//! The version is checked before the checksum, because a later version may use another checksum.
+//! The checksum is the last field of the envelope. So a frame is a plain protobuf message, which any tool can
+//! decode.
 
-use super::body;
-use super::checksum::checked;
-use super::limits::TEXT_MAX;
-use super::malformed::{MalformedMessage, malformed};
-use super::version::VERSION;
-use crate::bytes::{ENDS_EARLY, Reader, Writer, append_checksum};
-use crate::id::Address;
+use super::field::Field;
+use super::malformed::MalformedMessage;
+use super::proto;
 use crate::message::Envelope;
-use esker::Slice;
+use prost::Message;
+use prost::bytes::Bytes;
 
-const MAGIC: [u8; 4] = *b"ESKP";
+/// The tag of the checksum: field 15, with 32 bits.
+const CHECKSUM_TAG: u8 = 15 << 3 | 5;
+pub(super) const CHECKSUM_LEN: usize = 5;
 
-/// The size of a frame without its message, rounded up, so that short messages need one allocation.
-const SHORT: usize = 256;
+fn checksum_of(covered: &[u8]) -> [u8; CHECKSUM_LEN] {
+    let [a, b, c, d] = crc32c::crc32c(covered).to_le_bytes();
+    [CHECKSUM_TAG, a, b, c, d]
+}
+
+/// Appends the checksum of everything from `start` on.
+pub(super) fn seal(out: &mut Vec<u8>, start: usize) {
+    let checksum = checksum_of(&out[start..]);
+    out.extend_from_slice(&checksum);
+}
 
 /// Appends the encoding of a message with its sender.
-///
-/// The caller must respect the limits in [`super::limits`]. Error texts that exceed their limit are
-/// truncated.
 pub fn encode(envelope: &Envelope, out: &mut Vec<u8>) {
-    out.reserve(SHORT + body::size_hint(&envelope.message));
     let start = out.len();
-    let mut w = Writer::new(out);
-    w.raw(&MAGIC);
-    w.u8(VERSION);
-    w.u8(body::kind(&envelope.message));
-    w.u128(envelope.cluster);
-    w.node(envelope.from);
-    w.text(&envelope.reply_to);
-    body::put_message(&mut w, &envelope.message);
-    append_checksum(out, start);
+    let packed: proto::Envelope = envelope.pack();
+    out.reserve(packed.encoded_len() + CHECKSUM_LEN);
+    packed.encode_raw(out);
+    seal(out, start);
 }
 
-/// Decodes a message. Keys and values are copied.
+/// Decodes a message from a copy of `frame`. Fields that this node does not know are ignored.
 ///
 /// # Errors
-/// Fails if the bytes are not what [`encode`] writes.
-pub fn decode(bytes: &[u8]) -> Result<Envelope, MalformedMessage> {
-    envelope(Reader::new(bytes), bytes)
+/// Fails if the bytes are damaged, or if the message is of a kind that this node does not know.
+pub fn decode(frame: &[u8]) -> Result<Envelope, MalformedMessage> {
+    decode_shared(Bytes::copy_from_slice(frame))
 }
 
-/// Decodes a message without copying. Its keys and values share `bytes`, and each of them keeps all of
-/// `bytes` in memory.
+/// Decodes a message without copying. Its keys and values may share `frame`, and then keep all of it in
+/// memory.
 ///
 /// # Errors
-/// Fails if the bytes are not what [`encode`] writes.
-pub fn decode_shared(bytes: Slice) -> Result<Envelope, MalformedMessage> {
-    envelope(Reader::sharing(&bytes), &bytes)
-}
-
-fn envelope(mut r: Reader<'_>, frame: &[u8]) -> Result<Envelope, MalformedMessage> {
-    let ends = |at| MalformedMessage::Content { what: ENDS_EARLY, at };
-    if r.array().ok_or(ends(0))? != MAGIC {
-        return Err(MalformedMessage::Content { what: "they do not begin as a message does", at: 0 });
+/// As for [`decode`].
+pub fn decode_shared(mut frame: Bytes) -> Result<Envelope, MalformedMessage> {
+    match frame.split_last_chunk() {
+        Some((covered, checksum)) if checksum_of(covered) == *checksum => {}
+        _ => return Err(MalformedMessage::Checksum),
     }
-    let version = r.u8().ok_or(ends(MAGIC.len()))?;
-    if version != VERSION {
-        return Err(MalformedMessage::Version { found: version });
-    }
-    checked(r, frame)?
-        .whole(|r| {
-            let (kind, cluster, from) = (r.u8()?, r.u128()?, r.node()?);
-            let reply_to = Address::from(r.text(TEXT_MAX)?);
-            Some(Envelope { cluster, from, reply_to, message: body::message(r, kind)? })
-        })
-        .map_err(malformed)
+    frame.truncate(frame.len() - CHECKSUM_LEN);
+    let packed =
+        proto::Envelope::decode(frame).map_err(|error| MalformedMessage::Protobuf(error.to_string()))?;
+    Envelope::unpack(packed)
 }

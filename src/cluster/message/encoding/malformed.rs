@@ -1,41 +1,32 @@
-//! [`MalformedMessage`]: why bytes cannot be decoded, and at which offset.
+//! [`MalformedMessage`]: why bytes cannot be decoded.
 
-use super::version::VERSION;
-use crate::bytes::Flaw;
 use std::fmt;
 
-/// The bytes are not a message. They come from another program or version, or were damaged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The bytes are no message that this node can use.
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MalformedMessage {
-    /// The message has a version that this node does not support.
-    Version {
-        /// The version of the message.
-        found: u8,
-    },
-    /// The bytes do not follow the layout.
-    Content {
-        /// What is wrong.
-        what: &'static str,
-        /// The offset of the error.
-        at: usize,
-    },
-}
-
-pub(super) fn malformed(Flaw { what, at }: Flaw) -> MalformedMessage {
-    MalformedMessage::Content { what, at }
+    /// The checksum does not fit. The bytes were damaged, or come from another program.
+    Checksum,
+    /// The bytes are not what the specification describes.
+    Protobuf(String),
+    /// The message violates the invariant that the text names.
+    Invalid(&'static str),
+    /// The message is intact, but it or a part of it is of a kind that this node does not know. A later
+    /// release has sent it. The text names the type of that part.
+    UnknownKind(&'static str),
 }
 
 impl fmt::Display for MalformedMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            MalformedMessage::Version { found } => write!(
-                f,
-                "the message is written in version {found} of the peer protocol and this node speaks version {VERSION}: run \
-                 versions of Esker that know each other on all nodes"
+            MalformedMessage::Checksum => f.write_str(
+                "the checksum of a message does not fit: it was damaged on the way, or is not from a node of Esker",
             ),
-            MalformedMessage::Content { what, at } => {
-                write!(f, "these bytes are not what a node of Esker writes: {what}, at byte {at}")
+            MalformedMessage::Protobuf(what) => write!(f, "a message is malformed: {what}"),
+            MalformedMessage::Invalid(what) => write!(f, "a message is malformed: {what}"),
+            MalformedMessage::UnknownKind(of) => {
+                write!(f, "a message has a kind of `{of}` that only a later release knows: upgrade this node")
             }
         }
     }

@@ -1,15 +1,16 @@
 //! Random messages from a seed, and the body of the fuzz target `peer_message`. Used by the tests of this
 //! module, by the fuzzer's seeds, and by tests of transports.
 
-use super::{MalformedMessage, decode, decode_shared, encode};
+use super::frame::{CHECKSUM_LEN, seal};
+use super::{MalformedMessage, decode, encode};
 use crate::Random;
-use crate::bytes::append_checksum;
 use crate::causality::{
-    Actor, Body, ConflictMode, Content, Context, Dot, Period, Sibling, SiblingSet, VectorClock,
+    Actor, Body, ConflictMode, Content, Context, Dot, Period, PeriodReport, Shift, Sibling, SiblingSet,
+    VectorClock,
 };
 use crate::consensus::Ballot;
 use crate::id::NodeId;
-use crate::membership::{Entry, Gossip, MemberInfo, Status, Suspicion};
+use crate::membership::{self, ClockNote, CopyProgress, Entry, Gossip, MemberInfo, Note, Status, Suspicion};
 use crate::message::{EarlyPromise, Envelope, JoinAnswer, Message, QuestionId, Refusal, WantedChange};
 use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request, Response, Version};
 use crate::ring::{Ring, RingMember, Token};
@@ -23,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of kinds of messages.
-pub const KINDS: u64 = 31;
+pub const KINDS: u64 = 32;
 
 /// The body of the fuzz target. Calls [`hold`] with the input as it is, and again with a correct checksum,
 /// which a fuzzer would not find.
@@ -32,33 +33,39 @@ pub const KINDS: u64 = 31;
 /// If [`hold`] does.
 pub fn fuzz_message(bytes: &[u8]) {
     let _ = hold(bytes);
-    if let Some((covered, _)) = bytes.split_last_chunk::<4>() {
+    if let Some((covered, _)) = bytes.split_last_chunk::<CHECKSUM_LEN>() {
         let mut sealed = covered.to_vec();
-        append_checksum(&mut sealed, 0);
+        seal(&mut sealed, 0);
         let _ = hold(&sealed);
     }
 }
 
-/// Checks that [`decode`] and [`decode_shared`] agree on `bytes`, and that encoding the result gives `bytes`
-/// again. Gossip may encode differently, because its decoder also accepts numbers that are longer than
-/// necessary.
+/// Decodes `bytes`, and checks that the message survives being sent on.
 ///
 /// # Errors
 /// If the bytes are not a message.
 ///
 /// # Panics
-/// If the two decoders differ, or if the encoding differs from the input.
+/// If the message changes when it is encoded and decoded again.
 pub fn hold(bytes: &[u8]) -> Result<Envelope, MalformedMessage> {
-    let read = decode(bytes);
-    assert_eq!(read, decode_shared(Slice::copy_from(bytes)), "shared bytes are read otherwise");
-    if let Ok(envelope) = &read {
-        let mut written = Vec::new();
-        encode(envelope, &mut written);
-        assert_eq!(decode(&written).as_ref(), Ok(envelope), "it is not read as it was written");
-        let foreign = matches!(envelope.message, Message::Gossip(_));
-        assert!(foreign || written == bytes, "it has two encodings");
-    }
-    read
+    let envelope = decode(bytes)?;
+    let mut written = Vec::new();
+    encode(&envelope, &mut written);
+    assert_eq!(decode(&written).as_ref(), Ok(&envelope), "it is not read as it was written");
+    Ok(envelope)
+}
+
+/// Adds a field that no release knows to an encoded message, as a later release may.
+pub fn add_unknown_field(frame: &mut Vec<u8>) {
+    const UNUSED_NUMBER: u32 = 9999;
+    frame.truncate(frame.len() - CHECKSUM_LEN);
+    prost::encoding::string::encode(UNUSED_NUMBER, &"from a later release".to_owned(), frame);
+    seal(frame, 0);
+}
+
+/// Generates a random cluster state from `seed`.
+pub fn cluster_state(seed: u64) -> ClusterState {
+    Maker(Random::new(seed)).state()
 }
 
 /// Generates a random message from `seed`. `kind` selects the type of message, and must be below [`KINDS`].
@@ -285,6 +292,7 @@ impl Maker {
                 ballot: Ballot(self.number()),
                 records: self.page().records,
             }),
+            31 => Message::Notice { why: self.text() },
             22 => Message::KeyList { question, result: self.outcome(Maker::key_list) },
             _ => Message::PageAnswer { question, ready: self.yes(), result: self.outcome(Maker::page) },
         }
@@ -386,7 +394,7 @@ impl Maker {
             level: self.level(),
             sloppy: self.yes(),
             durability: self.durability(),
-            timeout: Duration::new(self.number(), self.small() % 1_000_000_000),
+            timeout: Duration::from_nanos(self.number()),
         }
     }
 
@@ -456,11 +464,53 @@ impl Maker {
                 observers: maker.list(4, Maker::node),
             }),
             marks: self.list(4, |maker| (maker.node(), maker.number())),
+            note: self.note(),
+            clocks: self.clock_note(),
+            clear_digest: self.number(),
+        }
+    }
+
+    fn period(&mut self) -> Period {
+        Period(self.small())
+    }
+
+    fn note(&mut self) -> Note {
+        let votes = [membership::Vote::Lost, membership::Vote::Promised, membership::Vote::Follows];
+        Note {
+            empty: self.yes(),
+            periods: PeriodReport {
+                prepared: self.period(),
+                verified: self.period(),
+                settled: self.period(),
+            },
+            leaves: self.yes(),
+            drained: self.yes(),
+            compared: self.number(),
+            vote: votes[self.below(votes.len())],
+            copying: self.option(|maker| CopyProgress {
+                per_mille: maker.below(1001) as u16,
+                seconds_left: maker.option(Maker::small),
+            }),
+            copy_rate: self.number(),
+            awaits_loss: self.yes(),
+            keyspaces_decided: self.yes(),
+            delays_clients: self.yes(),
+            announced: self.number(),
+        }
+    }
+
+    fn clock_note(&mut self) -> ClockNote {
+        ClockNote {
+            shift: Shift { since: self.period(), periods: self.small() },
+            floor_millis: self.number(),
+            monotonic_millis: self.number(),
+            confirmed_millis: self.option(Maker::number),
+            echo_millis: self.option(Maker::number),
         }
     }
 
     fn entry(&mut self) -> Entry {
-        let silent = Duration::from_millis(self.number());
+        let silent = Duration::from_nanos(self.number());
         Entry { info: Arc::new(self.info()), heartbeat: self.number(), silent }
     }
 

@@ -29,7 +29,7 @@ pub(super) fn awaited(seen: &NodeView<'_>) -> Option<(NodeId, &'static str)> {
         ("does not know the state of the cluster yet", &|node| node != view.me && !view.is_in_step(node)),
         ("has not got all its data yet", &|node| !view.is_readable(node) && view.joining != Some(node)),
         ("takes no writes", &|node| !view.is_writable(node)),
-        ("runs an older release", &|node| node != view.me && membership.note(node).is_none()),
+        ("has not been heard by this node", &|node| node != view.me && membership.note(node).is_none()),
         ("has not done its part yet", &|node| is_shared && !has_done_its_part(node)),
     ];
     reasons.into_iter().find_map(|(why, is_so)| Some((present().find(|node| is_so(*node))?, why)))
@@ -73,8 +73,7 @@ fn change_text(seen: &NodeView<'_>) -> Option<String> {
     }
     match (seen.view.joining, &seen.view.other_ring) {
         (Some(node), _) if node != seen.view.me && is_silent(node) => Some(format!(
-            "node {node} asked to join, and is silent since. If it runs an older release, stop it, and let others join by `esker \
-             cluster forget {node}`"
+            "node {node} asked to join, and is silent since. If it is gone, let others join by `esker cluster forget {node}`"
         )),
         (Some(node), None) => Some(format!("node {node} joins, and copies all data")),
         (Some(node), Some(_)) => Some(format!("node {node} joins, and copies its part of the data")),

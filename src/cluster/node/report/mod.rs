@@ -9,7 +9,7 @@ mod view;
 
 pub(super) use change::join_delay_text;
 pub use problems::{Problem, Remedy, Severity};
-pub(super) use problems::{ignored_options, problems, traits_of_others};
+pub(super) use problems::{ignored_options, notes_of_others, problems};
 pub(super) use status::status;
 pub use status::{MemberStatus, NodeStatus};
 pub(super) use view::NodeView;

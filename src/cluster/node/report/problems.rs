@@ -4,10 +4,10 @@ use super::change::{awaited, ring_change};
 use super::view::NodeView;
 use crate::cluster_view::KeyReplicas;
 use crate::id::NodeId;
+use crate::membership::Note;
 use crate::node::address::mismatch_reason;
 use crate::node::cluster::Cluster;
 use crate::node::forget::cost_of_forgetting;
-use crate::node::peers::AWAITS_LOSS;
 use crate::rebuild::Obstacle;
 use crate::request::Level;
 use crate::state::ClusterState;
@@ -104,22 +104,15 @@ pub(in crate::node) fn problems(seen: &NodeView<'_>, level: Level) -> Vec<Proble
     problems
 }
 
-/// The traits of the other members that are not down.
-pub(in crate::node) fn traits_of_others(cluster: &Cluster) -> impl Iterator<Item = (NodeId, u64)> {
+/// The notes of the other members that are not down.
+pub(in crate::node) fn notes_of_others(cluster: &Cluster) -> impl Iterator<Item = (NodeId, Note)> {
     let others = cluster.view.others().filter(|node| !cluster.peers.is_down(*node));
-    others.filter_map(|node| Some((node, cluster.peers.traits(node)?)))
+    others.filter_map(|node| Some((node, cluster.peers.note(node)?)))
 }
 
 fn wrong_clocks(cluster: &Cluster) -> impl Iterator<Item = Problem> {
     let wrong = cluster.clocks.walls.wrong().map(|wrong| cluster.clock_text(wrong));
-    let older = cluster.clocks.left_behind().map(|node| {
-        format!(
-            "clocks of this cluster were once wrong, and {} runs a release that cannot make up for that. Its \
-             writes may lose to older ones, and deleted data stays. Upgrade it",
-            cluster.name(node)
-        )
-    });
-    wrong.chain(older).map(|text| Problem::new("clock", Severity::Warning, text))
+    wrong.map(|text| Problem::new("clock", Severity::Warning, text))
 }
 
 fn names(seen: &NodeView<'_>, nodes: &[NodeId]) -> String {
@@ -267,7 +260,7 @@ pub(super) fn obstacle_text(seen: &NodeView<'_>) -> Option<String> {
 fn losses(seen: &NodeView<'_>) -> impl Iterator<Item = Problem> {
     let own =
         obstacle_text(seen).into_iter().chain(seen.cluster.forgotten_text()).map(|text| (seen.view.me, text));
-    let awaiting = traits_of_others(seen.cluster).filter(|(_, traits)| traits & AWAITS_LOSS != 0);
+    let awaiting = notes_of_others(seen.cluster).filter(|(_, note)| note.awaits_loss);
     let others = awaiting.map(|(node, _)| {
         let name = seen.cluster.name(node);
         (node, format!("{name} has lost data, and cannot get all of it back. Its status says more. If no other node or backup has the data, run `esker cluster accept-loss {node}`"))

@@ -54,7 +54,7 @@ impl Gaps {
             keyspace: KeyspaceId(reader.number()?),
             table: reader.varint()?,
             is_verified: reader.varint()? != 0,
-            leaves: reader.list(usize::MAX, 1, Reader::number)?,
+            leaves: reader.list(1, Reader::number)?,
         })
     }
 }

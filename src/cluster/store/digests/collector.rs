@@ -230,7 +230,7 @@ fn header(property: &[u8], periods: Periods) -> Option<Header<'_>> {
     }
     let mut items = Reader::new(rest);
     let tag = if flags & TAGGED != 0 { Some(items.u64()?) } else { None };
-    let ends = items.list(usize::MAX, 2, |items| Some((Period(items.number()?), items.varint()?)))?;
+    let ends = items.list(2, |items| Some((Period(items.number()?), items.varint()?)))?;
     Some(Header { flags: flags & !TAGGED, tag, ends, items })
 }
 

@@ -216,7 +216,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn read_actors(&mut self) -> Result<(), RecordError> {
-        let actors = |reader: &mut Reader<'_>| reader.list(usize::MAX, 8, |reader| reader.u64().map(Actor));
+        let actors = |reader: &mut Reader<'_>| reader.list(8, |reader| reader.u64().map(Actor));
         self.actors = self.read("there are not so many actors", actors)?;
         if !self.actors.is_sorted_by(|a, b| a < b) {
             return Err(self.malformed("actors are out of order"));

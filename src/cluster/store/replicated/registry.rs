@@ -94,12 +94,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<KeyspaceDefinition>> {
             2 => ConflictMode::Linearizable,
             _ => return None,
         };
-        Some(KeyspaceDefinition {
-            id,
-            mode,
-            replicas: reader.u8()?,
-            name: reader.text(usize::MAX)?.to_owned(),
-        })
+        Some(KeyspaceDefinition { id, mode, replicas: reader.u8()?, name: reader.text()? })
     };
-    Reader::new(bytes.strip_prefix(&[VERSION])?).whole(|reader| reader.list(usize::MAX, 7, definition)).ok()
+    Reader::new(bytes.strip_prefix(&[VERSION])?).whole(|reader| reader.list(7, definition)).ok()
 }

@@ -32,14 +32,14 @@ pub(crate) fn encode(changes: &[(Slice, Change)]) -> Slice {
 /// Decodes a journal. Returns `None` if the bytes are malformed.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<(Slice, Change)>> {
     let change = |reader: &mut Reader<'_>| {
-        let key = reader.slice(usize::MAX)?;
+        let key = Slice::copy_from(reader.bytes()?);
         let expires_at = match reader.u8()? {
             0 => return Some((key, Change::Delete)),
             1 => None,
             2 => Some(reader.varint()?),
             _ => return None,
         };
-        Some((key, Change::Put { value: reader.slice(usize::MAX)?, expires_at }))
+        Some((key, Change::Put { value: Slice::copy_from(reader.bytes()?), expires_at }))
     };
     // The count comes from another node, so the list grows only with the changes that are really there.
     let changes = |reader: &mut Reader<'_>| (0..reader.count(2)?).map(|_| change(reader)).collect();

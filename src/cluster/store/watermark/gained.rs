@@ -85,8 +85,8 @@ impl Gained {
         let reader = &mut Reader::new(bytes.strip_prefix(&[VERSION])?);
         let mut gained = Gained { is_current: true, by_heads: BTreeMap::new() };
         for _ in 0..reader.count(2)? {
-            let heads = reader.text(usize::MAX)?.to_owned();
-            let leaves = reader.list(usize::MAX, 2, |reader| Some(reader.number()?..reader.number()?))?;
+            let heads = reader.text()?;
+            let leaves = reader.list(2, |reader| Some(reader.number()?..reader.number()?))?;
             gained.by_heads.insert(heads, leaves);
         }
         Some(gained)

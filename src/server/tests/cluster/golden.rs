@@ -1,17 +1,9 @@
-//! Compatibility tests: nodes must run on the data directories in `tests/golden`, and decode the messages
-//! recorded there.
+//! Compatibility tests: nodes must run on the data directories in `tests/golden`.
 
 use super::archive::{unpack, unpack_archive};
 use super::cluster::{Cluster, esker, esker_cluster};
 use super::growing::{drain_a_copy, joins, members, text, wait_until_grown};
 use super::process::{Addresses, Process, Settings};
-use esker::Slice;
-use esker_cluster::NodeId;
-use esker_cluster::causality::{ConflictMode, SiblingSet};
-use esker_cluster::consensus::Ballot;
-use esker_cluster::message::encoding::{decode, encode};
-use esker_cluster::message::{EarlyPromise, Envelope, Message, QuestionId, WantedChange};
-use esker_cluster::store::{Change, KeyspaceId, Record, Vote};
 
 fn sorted(pairs: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = pairs.lines().collect();
@@ -116,41 +108,5 @@ fn a_stored_linearizable_keyspace_completes_its_transaction_and_goes_on() {
     .enumerate()
     {
         assert_eq!(cluster.nodes[number % 3].say(command).unwrap().text(), answer, "{command}");
-    }
-}
-
-#[test]
-fn the_messages_of_linearizable_keyspaces_keep_their_bytes() {
-    let (question, keyspace, ballot) = (QuestionId(300), KeyspaceId(1), Ballot(0x0102_0304_0506_0000));
-    let vote = |vote| Message::Vote { question, keyspace, epoch: 7, vote };
-    let keys = || vec![Slice::from("{t}a"), Slice::from("{t}\0esker.journal")];
-    let put = |expires_at| Change::Put { value: Slice::from("v"), expires_at };
-    let writes = [("{t}a", put(None)), ("{t}b", put(Some(4_102_444_800_123))), ("{t}c", Change::Delete)];
-    let writes = writes.map(|(key, change)| (Slice::from(key), change)).to_vec();
-    let mode = ConflictMode::Linearizable;
-    let records = vec![Record { key: Slice::from("{t}a"), set: SiblingSet::new() }];
-    let messages = [
-        vote(Vote::Prepare { ballot: None, keys: keys() }),
-        vote(Vote::Prepare { ballot: Some(ballot), keys: keys() }),
-        vote(Vote::Accept { ballot, writes, expected: None }),
-        Message::PromiseWanted { question },
-        Message::Promised { question, ballot },
-        Message::Wanted(WantedChange::DefineKeyspace { name: "locks".to_owned(), mode, replicas: 3 }),
-        Message::EarlyPromise(EarlyPromise { quoted: question, keyspace, epoch: 7, ballot, records }),
-    ];
-    let frames = std::fs::read_to_string(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../tests/golden/linearizable-v1.frames"
-    ))
-    .unwrap();
-    let frames: Vec<&str> = frames.lines().filter(|line| !line.starts_with('#')).collect();
-    assert_eq!(frames.len(), messages.len());
-    for (frame, message) in frames.into_iter().zip(messages) {
-        let golden: Vec<u8> = frame.split(' ').map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect();
-        let envelope = Envelope { cluster: 0xc1, from: NodeId(0xb), reply_to: "host:7001".into(), message };
-        let mut encoded = Vec::new();
-        encode(&envelope, &mut encoded);
-        assert_eq!(encoded, golden, "{envelope:?}");
-        assert_eq!(decode(&golden), Ok(envelope));
     }
 }
