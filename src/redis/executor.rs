@@ -238,13 +238,12 @@ fn run_once(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
 /// wait.
 fn run_blocking(context: &mut CommandContext<'_>, args: Args<'_>, timeout: Duration) -> CommandResult {
     let (command, database) = (context.command, context.session.database);
-    let wait = context.session.wait.get_or_insert_with(|| {
+    context.session.wait.get_or_insert_with(|| {
         let queues = command
             .keys_of(args)
             .map(|key| QueueId::of(database, key).waking_all(command.has(Flag::WakesAll)));
         Box::new(Wait::new(context.redis.waiters.join(queues.collect()), timeout))
     });
-    wait.has_old_nodes = context.keyspace.has_old_nodes();
     if matches!(context.session.resume, Resume::Blocked) {
         return Ok(Completion::Blocked);
     }

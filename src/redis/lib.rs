@@ -17,7 +17,9 @@ mod scripts;
 pub mod value;
 
 pub use args::{Args, integer, is, parse_integer};
-pub use collection::{Export, Words, needs_0_1_3};
+#[cfg(feature = "testing")]
+pub use collection::is_patched_page;
+pub use collection::{Export, Words};
 pub use commands::{COMMANDS, check_flush, flush};
 pub use error_reply::ErrorReply;
 pub use execution::{

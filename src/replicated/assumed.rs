@@ -113,15 +113,14 @@ impl<C: Connection> Keys<C> {
         let bytes: usize = self.entries.values().flat_map(Entry::values).map(|value| value.len()).sum();
         let is_wanted = (pops || self.entries.len() > 1)
             && changed.flat_map(Entry::values).any(|value| is_collection(value));
-        // Older releases would list the key.
-        if !is_wanted || bytes > RECEIPT_VALUE_BYTES || self.connection.has_old_nodes() {
+        if !is_wanted || bytes > RECEIPT_VALUE_BYTES {
             return None;
         }
         let Some((key, change)) =
             self.connection.receipts().issue(self.group.as_ref()?, self.connection.now_ms())
         else {
             let is_short = self.entries.keys().all(|key| key.len() <= RECEIPT_KEY_BYTES);
-            return (is_short && self.connection.all_read_receipts()).then_some(RoundReceipt::Carried);
+            return is_short.then_some(RoundReceipt::Carried);
         };
         if key.len() > RECEIPT_KEY_BYTES {
             return None;

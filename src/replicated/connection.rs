@@ -17,14 +17,6 @@ pub trait Connection: Env + Clone {
     /// The receipts of those rounds.
     fn receipts(&self) -> &Receipts;
 
-    /// Whether a member may run a release before 0.1.2.
-    fn has_old_nodes(&self) -> bool;
-
-    /// Whether all members read headers with receipts, as releases from 0.1.3 on do.
-    fn all_read_receipts(&self) -> bool {
-        false
-    }
-
     /// Notes how many replicas have the client's last write, for `WAIT`.
     fn record_acks(&self, acks: u32);
 }

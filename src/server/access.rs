@@ -2,6 +2,8 @@
 
 use crate::addresses::is_local;
 use crate::config::{Config, UserConfig};
+use crate::node::Admission;
+use crate::tls::Port;
 use base64::Engine as _;
 use esker_redis::keyspace::Glob;
 use std::net::IpAddr;
@@ -172,6 +174,17 @@ impl Access {
         let wanted = user.and_then(|user| user.password.as_deref()).unwrap_or_default();
         let same = equal_in_constant_time(password, wanted.as_bytes());
         user.filter(|user| same || user.password.is_none()).cloned()
+    }
+}
+
+/// What other nodes must prove to a node with this configuration.
+pub(crate) fn admission(config: &Config) -> Admission {
+    let secret = config.cluster_secret.iter().chain(&config.password).take(1);
+    Admission {
+        secrets: secret.chain(&config.old_cluster_secret).map(|secret| Admission::key_of(secret)).collect(),
+        needs_certificate: config.tls_files().is_some() && !config.tls_optional.contains(&Port::Peer),
+        has_users: !config.users.is_empty(),
+        is_unprotected: !config.protected_mode,
     }
 }
 

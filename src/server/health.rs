@@ -10,12 +10,9 @@ use crate::config::{Config, show_conflicts};
 use crate::database::{ATOMIC_COMMANDS, Database, ServedKeyspace, TO_LINEARIZABLE};
 use crate::server::{Server, why_no_writes};
 use esker::stats::BackupStats;
-use esker_cluster::membership::Liveness;
 use esker_cluster::request::Level;
-use esker_cluster::{MemberStatus, NodeId, NodeStatus, Problem, Severity};
-use std::collections::BTreeSet;
+use esker_cluster::{NodeId, NodeStatus, Problem, Severity};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -38,8 +35,6 @@ const LOG_EVERY: u32 = 4;
 /// Bits of what a server announces. The first is set as soon as it has announced anything.
 const ANNOUNCES: u64 = 1;
 const HAS_PASSWORD: u64 = 2;
-const KNOWS_COLLECTIONS: u64 = 64;
-const READS_RECEIPTS: u64 = 128;
 /// Its clients send commands that need a linearizable keyspace.
 const NEEDS_CONSENSUS: u64 = 256;
 /// Its store takes no writes. The node itself learns that only from a refused write, which may never come.
@@ -128,6 +123,8 @@ pub(crate) fn severity_name(severity: Severity) -> &'static str {
 /// The problems of this server that its node does not know.
 fn own_problems(server: &Server) -> Vec<Problem> {
     let mut problems: Vec<Problem> = server.node.tls().map_or_else(Vec::new, |tls| tls.problems());
+    let refusals = server.node.refusals().into_iter();
+    problems.extend(refusals.map(|text| Problem::new("peer_refused", Severity::Warning, text)));
     let restore = unfinished_restore(&server.db);
     problems.extend(restore.map(|text| Problem::new("restore_unfinished", Severity::NotReady, text)));
     let stats = server.db.stats();
@@ -213,7 +210,7 @@ fn announcement(server: &Server, problems: &[Problem]) -> u64 {
     let password = if server.access.unauthenticated_user().is_none() { HAS_PASSWORD } else { 0 };
     let needs_consensus = if has(STOPPED_COMMANDS) { NEEDS_CONSENSUS } else { 0 };
     let read_only = if has(READ_ONLY) { IS_READ_ONLY } else { 0 };
-    let flags = ANNOUNCES | KNOWS_COLLECTIONS | READS_RECEIPTS | needs_consensus | password | read_only;
+    let flags = ANNOUNCES | needs_consensus | password | read_only;
     let hashes =
         (0..).zip(OPTIONS).map(|(at, (_, value))| xxh3_64(value(&server.config).as_bytes()) & hash_mask(at));
     shared.map(|(bit, ..)| *bit).chain(hashes).fold(flags, |all, bits| all | bits)
@@ -244,14 +241,6 @@ fn problems_of(member: NodeId, theirs: u64, mine: u64) -> Vec<Problem> {
             "clients of node {member} use {ATOMIC_COMMANDS}, which fail on several nodes: {TO_LINEARIZABLE}"
         );
         problems.push(Problem::new(STOPPED_COMMANDS, Severity::Warning, text));
-    }
-    // A request to join does not say its release, so such a node may come after collections got their new
-    // forms.
-    if theirs & READS_RECEIPTS == 0 {
-        let text = format!(
-            "node {member} runs 0.1.2, which cannot read all collections of later releases: upgrade it"
-        );
-        problems.push(Problem::new("older_release", Severity::Warning, text));
     }
     let warning = |text| Problem::new("option_differs", Severity::Warning, text);
     if (theirs ^ mine) & HAS_PASSWORD != 0 {
@@ -309,36 +298,12 @@ fn plain_keyspaces(server: &Server) -> impl Iterator<Item = Problem> {
 /// Announces this server's state to the other members, and logs their problems and each option that differs.
 /// Runs until the future is dropped.
 pub(crate) async fn watch(server: Arc<Server>) {
-    let (mut logged, mut old) = (Vec::new(), Vec::new());
-    let mut readers = BTreeSet::new();
-    let mut views = server.node.views();
-    for look in 0u32.. {
+    let mut logged = Vec::new();
+    for look in (0..LOG_EVERY).cycle() {
         let bits = announcement(&server, &own_problems(&server));
         server.node.call(move |node| node.announce(bits)).await;
-        let (announced, node) =
-            server.node.call(|node| (node.announced(), node.status())).await.unwrap_or_default();
-        // Releases before 0.1.2 announce nothing at all.
-        let is_new = |id| {
-            id == node.id
-                || announced.iter().any(|(member, theirs)| *member == id && theirs & KNOWS_COLLECTIONS != 0)
-        };
-        // A member that fails may come back as it was.
-        let judged = node
-            .members
-            .iter()
-            .filter(|member| member.liveness == Liveness::Alive || old.contains(&member.id));
-        old = judged.map(|member| member.id).filter(|id| !is_new(*id)).collect();
-        let is_unheard = |member: &MemberStatus| member.liveness == Liveness::Suspect && !is_new(member.id);
-        let may_have_old = node.members.is_empty() || !old.is_empty() || node.members.iter().any(is_unheard);
-        server.has_old_nodes.store(may_have_old, Ordering::Relaxed);
-        // A member that is down counts too: receipts stay in a header, and it could not read them when it
-        // returns.
-        readers.extend(
-            announced.iter().filter(|(_, theirs)| theirs & READS_RECEIPTS != 0).map(|(member, _)| *member),
-        );
-        let all_read = node.members.iter().all(|member| member.id == node.id || readers.contains(&member.id));
-        server.all_read_receipts.store(all_read && !node.members.is_empty(), Ordering::Relaxed);
-        if look % LOG_EVERY == 1 {
+        if look == 1 {
+            let announced = server.node.call(|node| node.announced()).await.unwrap_or_default();
             let others = announced.into_iter().flat_map(|(member, theirs)| problems_of(member, theirs, bits));
             let all = differing_keyspaces(&server).into_iter().chain(stopped_commands(&server)).chain(others);
             let mut now: Vec<String> = all.map(|problem| problem.text).collect();
@@ -347,10 +312,6 @@ pub(crate) async fn watch(server: Arc<Server>) {
             now.iter().filter(|text| !logged.contains(*text)).for_each(|text| tracing::warn!("{text}"));
             logged = now;
         }
-        // A new cluster state may have other members, who decide which layouts may be written.
-        tokio::select! {
-            Ok(()) = views.changed() => {}
-            () = tokio::time::sleep(EVERY) => {}
-        }
+        tokio::time::sleep(EVERY).await;
     }
 }

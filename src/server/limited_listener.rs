@@ -5,6 +5,7 @@
 //! that one soon does, only some connections are *lasting*. The server asks the others to close. Otherwise
 //! clients could keep health checks and other nodes out for ever.
 
+use crate::node::{Challenge, new_challenge};
 use crate::tls::{Port, Proof, Stream, Tls};
 use std::future::Future;
 use std::io;
@@ -130,15 +131,17 @@ impl LimitedStream {
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) from: SocketAddr,
-    /// Whether the caller is allowed to send node-to-node messages.
+    /// Whether the caller has shown a certificate of the cluster's authority.
     pub(crate) proof: Proof,
+    /// What a node must sign on this connection. `None` if the system gives no random bytes.
+    pub(crate) challenge: Option<Challenge>,
 }
 
 impl tonic::transport::server::Connected for LimitedStream {
     type ConnectInfo = Caller;
 
     fn connect_info(&self) -> Caller {
-        Caller { from: self.from, proof: self.stream.proof() }
+        Caller { from: self.from, proof: self.stream.proof(), challenge: new_challenge() }
     }
 }
 

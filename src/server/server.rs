@@ -14,12 +14,7 @@ use esker_cluster::store::MAX_USER_KEY_LEN;
 use esker_redis::{Command, Lookups, Options, Redis, Table};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
-
-/// How long a node that has just started or joined may need to learn the releases of the others, and how
-/// often that is looked up.
-pub(crate) const ANNOUNCED_WITHIN: Duration = Duration::from_secs(5);
-pub(crate) const ANNOUNCEMENT_POLL: Duration = Duration::from_millis(100);
+use std::time::{Instant, SystemTime};
 
 /// The state that all connections share.
 #[derive(Debug)]
@@ -44,10 +39,6 @@ pub(crate) struct Server {
     pub(crate) addresses: OnceLock<Addresses>,
     /// Whether a restore into the cluster is unfinished. Clients then get no keys.
     pub(crate) is_restoring: Arc<AtomicBool>,
-    /// Whether a member that is or was up has not said that it knows large collections and events.
-    pub(crate) has_old_nodes: AtomicBool,
-    /// Whether all members have said that they read headers with receipts.
-    pub(crate) all_read_receipts: AtomicBool,
     ready: AtomicBool,
     /// The engine's counts of removed keys at the last `CONFIG RESETSTAT`.
     removed_at_reset: Mutex<RemovedKeys>,
@@ -138,8 +129,6 @@ impl Server {
             started: Instant::now(),
             run_id: run_id(),
             addresses: OnceLock::new(),
-            has_old_nodes: AtomicBool::new(true),
-            all_read_receipts: AtomicBool::new(false),
             ready: AtomicBool::new(false),
             removed_at_reset: Mutex::default(),
             config,
@@ -148,16 +137,6 @@ impl Server {
             cache,
             databases,
         })
-    }
-
-    /// Whether all members run 0.1.3 or later. Waits some seconds before it says no.
-    pub(crate) async fn is_cluster_upgraded(&self) -> bool {
-        let upgraded = async {
-            while !self.all_read_receipts.load(Ordering::Relaxed) {
-                tokio::time::sleep(ANNOUNCEMENT_POLL).await;
-            }
-        };
-        tokio::time::timeout(ANNOUNCED_WITHIN, upgraded).await.is_ok()
     }
 
     /// Returns the store that serves clients' commands: the in-memory cache if there is one, otherwise the

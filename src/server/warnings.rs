@@ -14,7 +14,7 @@ pub(crate) fn warnings(config: &Config, addresses: &Addresses) -> Vec<String> {
     }
     if config.tls_optional.contains(&Port::Peer) {
         warnings.push(format!(
-            "whoever reaches {} without TLS may send messages as a node; remove `peer` from `tls-optional` once all nodes have certificates",
+            "nodes may talk to {} without TLS; remove `peer` from `tls-optional` once all nodes have certificates",
             addresses.peer
         ));
     }

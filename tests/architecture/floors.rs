@@ -291,8 +291,8 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/server",
-        "addresses log metrics proto tasks < tls < config limited_listener node < access database serving \
-         warnings < rpc < clients < events < server < backup keyspaces < commands health < http resp < demo \
+        "addresses log metrics proto tasks < tls < config node < limited_listener < access database \
+         serving warnings < rpc < clients < events < server < backup keyspaces < commands health < http resp < demo \
          runtime < cli",
     ),
     ("src/server/backup", "checkpoints place protocol replay < mark < target < writing"),
@@ -310,7 +310,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/demo", "client narrator processes < embedded load < scenario"),
     (
         "src/server/node",
-        "identity notices responders traffic view < clock inbox < handle < beside pending_commits transport < upkeep < store_queue < driver",
+        "admission identity notices responders traffic view < clock inbox < handle < beside pending_commits transport < upkeep < store_queue < driver",
     ),
     ("src/server/rpc", "convert limits peer < client"),
     ("src/server/runtime", "cache continuous_backup descriptors listener signals store_watch users_watch"),

@@ -48,7 +48,7 @@ use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
 use crate::replica::{DamagedRecord, Replica};
 use crate::request::{Operation, Rejection, Request, Response};
-use crate::store::{Change, Page, StoreFailure, StoreOutcome, counted_pair_bytes};
+use crate::store::{Change, MAX_USER_KEY_LEN, Page, StoreFailure, StoreOutcome, counted_pair_bytes};
 use clear::ClearTask;
 use client_latency::ClientLatency;
 use heal::HealTask;
@@ -389,6 +389,9 @@ fn begin(request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {
     }
 }
 
+/// The longest place at which a scan continues: the successor of the longest storage key.
+const MAX_CURSOR_LEN: usize = esker::MAX_KEY_LEN + 1;
+
 /// Rejects invalid requests before anything is done.
 fn check(request: &Request, node_env: &NodeEnv<'_, '_>) -> Result<(), Rejection> {
     if node_env.view.keyspace(request.keyspace).is_none() {
@@ -397,6 +400,17 @@ fn check(request: &Request, node_env: &NodeEnv<'_, '_>) -> Result<(), Rejection>
     }
     if request.timeout.is_zero() || request.timeout > MAX_TIMEOUT {
         return Err(Rejection::Invalid("give a timeout of at least 1 ms and at most 60 s".to_owned()));
+    }
+    // No replica could look such a key up. `intent` checks the keys of atomic requests.
+    match &request.operation {
+        Operation::Get { key, .. } | Operation::Write { key, .. } if key.len() > MAX_USER_KEY_LEN => {
+            let what = format!("the key has {} bytes and the limit is {MAX_USER_KEY_LEN}", key.len());
+            return Err(Rejection::Invalid(what));
+        }
+        Operation::Scan { from, .. } if from.len() > MAX_CURSOR_LEN => {
+            return Err(Rejection::Invalid("a scan continues at `next` of its last answer".to_owned()));
+        }
+        _ => {}
     }
     let limit = node_env.config.max_pair_bytes;
     let bytes = match &request.operation {

@@ -3,13 +3,12 @@
 use super::encoding::malformed;
 use super::header::{Collection, score_of};
 use super::home::{Home, Layout, PAGE_MISSING, PageCache};
-use super::page::Page;
 use super::stream;
 use super::tree::Words;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageKey, PageSource, is_page};
 use crate::reply::show_score;
-use crate::value::{Kind, Receipted, type_name};
+use crate::value::{Kind, type_name};
 use std::sync::Arc;
 
 /// A command ends once it has this many elements, or this many bytes.
@@ -40,7 +39,7 @@ impl Export {
             source,
             cache,
             owner,
-            layout: Layout::WHOLE,
+            layout: Layout::LOCAL,
             max_pair_bytes: 0,
             misses_page: false.into(),
         };
@@ -122,8 +121,8 @@ fn visit(
     })
 }
 
-/// Whether a stored pair is a part of a collection that 0.1.2 cannot read: a page with patches, or a header
-/// with receipts.
-pub fn needs_0_1_3(key: &[u8], value: &[u8]) -> bool {
-    if is_page(key) { Page::has_patches(value) } else { !Receipted::of(value).receipts.is_empty() }
+/// Whether a stored pair is a page with patches.
+#[cfg(feature = "testing")]
+pub fn is_patched_page(key: &[u8], value: &[u8]) -> bool {
+    is_page(key) && super::page::Page::has_patches(value)
 }

@@ -4,7 +4,7 @@
 use super::encoding::malformed;
 use super::page::Page;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{PageKey, PageSource, TIMELESS};
+use crate::keyspace::{PageKey, PageSource};
 use crate::value::now_ms;
 use esker::Slice;
 use std::collections::HashMap;
@@ -22,6 +22,9 @@ fn undoing(error: ErrorReply) -> ErrorReply {
     ErrorReply::refusal(error.text())
 }
 
+/// The first byte of the id of a new tree, so that no id is 0.
+const TREE_ID_PREFIX: u64 = 0xff << 56;
+
 /// How much of a tree its header may hold.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
@@ -36,7 +39,7 @@ pub(crate) struct Layout {
     pub(super) whole: Room,
     /// For the latest changes of a tree with pages.
     pub(super) changes: Room,
-    /// Whether inner pages may get patches, which 0.1.2 cannot read.
+    /// Whether inner pages may get patches.
     pub(crate) may_patch: bool,
 }
 
@@ -49,18 +52,12 @@ impl Layout {
     };
     /// Pages cost rounds of consensus, so they are written seldom.
     pub(crate) const SHARED: Layout = Layout::of(Room { pieces: 512, bytes: 16 << 10 });
-    /// Some nodes know no pages.
-    pub(crate) const WHOLE: Layout = Layout::of(Room { pieces: usize::MAX, bytes: usize::MAX });
 
     /// Keeps the header of two trees within a pair of this many bytes.
     pub(crate) fn within(self, pair: usize) -> Layout {
         let within =
             |room: Room| Room { pieces: room.pieces.min(pair / 32), bytes: room.bytes.min(pair / 4) };
         Layout { whole: within(self.whole), changes: within(self.changes), ..self }
-    }
-
-    pub(crate) fn is_whole(&self) -> bool {
-        self.whole.pieces == usize::MAX
     }
 
     pub(crate) const fn of(room: Room) -> Layout {
@@ -189,7 +186,7 @@ impl PageCache {
 
     /// A random id. It is never 0.
     pub(crate) fn new_tree_id(&self) -> u64 {
-        TIMELESS | self.random()
+        TREE_ID_PREFIX | self.random()
     }
 
     fn shard(&self, id: u128) -> MutexGuard<'_, Shard> {

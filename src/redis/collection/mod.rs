@@ -33,7 +33,9 @@ mod tree;
 pub(crate) use crate::value::Kind;
 pub(crate) use base::Target;
 pub(crate) use copies::Copies;
-pub use export::{Export, needs_0_1_3};
+pub use export::Export;
+#[cfg(feature = "testing")]
+pub use export::is_patched_page;
 pub(crate) use header::{Collection, score_bytes, score_of};
 pub(crate) use home::{Home, Layout, PAGE_MISSING, PageCache};
 pub(crate) use tree::Tree;

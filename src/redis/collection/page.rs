@@ -124,6 +124,7 @@ impl Page {
     }
 
     /// Whether these are the bytes of a page with patches.
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn has_patches(bytes: &[u8]) -> bool {
         matches!(bytes, &[_, low, high, ..] if u16::from_le_bytes([low, high]) & HAS_PATCHES != 0)
     }

@@ -170,7 +170,7 @@ impl Tree {
     }
 
     fn splice(&mut self, positions: Range<usize>, entry: Option<(&[u8], &[u8])>) -> Result<(), ErrorReply> {
-        let Home { owner, max_pair_bytes: limit, layout, .. } = &*self.base.home;
+        let Home { owner, max_pair_bytes: limit, .. } = &*self.base.home;
         let bytes = entry.map_or(0, |(key, value)| key.len() + value.len() + owner.len() + OVERHEAD);
         if bytes > *limit {
             return Err(ErrorReply::refusal(format!(
@@ -181,7 +181,7 @@ impl Tree {
         self.changes += 1;
         self.has_gained |= entry.is_some();
         let is_large = self.patch.piece_count() > OPEN_PIECES || self.patch.held_bytes() > OPEN_BYTES;
-        if is_large && !layout.is_whole() {
+        if is_large {
             self.flush()?;
         }
         Ok(())

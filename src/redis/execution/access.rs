@@ -94,7 +94,7 @@ impl CommandContext<'_> {
 
     /// An empty collection, with which to [`replace`](CommandContext::replace) `key`.
     pub(crate) fn new_collection(&self, key: &[u8], kind: Kind) -> Collection {
-        Collection::new(kind, self.storage().home(key, kind, &[]))
+        Collection::new(kind, self.storage().home(key, kind))
     }
 
     /// Replaces the value and the expiry of a key, or deletes it if `with` is empty. Returns whether the key

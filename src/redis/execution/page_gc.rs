@@ -9,7 +9,7 @@
 //! - In a linearizable keyspace it writes the header again, or a delete. That makes all writes fail that rest
 //!   on an earlier write of the key, also one that a minority has accepted. The pages of a new tree rest on
 //!   no such write, but on a *claim*, which the collector removes before the fence. `esker-replicated` has
-//!   the writer's side. Releases before 0.1.4 claim nothing, so their trees stay while one of them runs.
+//!   the writer's side.
 //! - In another replicated keyspace no command writes pages, but an `EXPIRE` may write a header back. A
 //!   replica that knows of the header's end does not take that. So the fence tells all replicas, and then
 //!   reads them again. The keyspace must use the level ALL for both.
@@ -21,9 +21,7 @@ use super::command::Redis;
 use super::storage::Storage;
 use crate::collection::{Collection, PAGE_MISSING};
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{
-    CLAIM, KeyAccess, Keyspace, Local, PULSE, PageKey, Reach, Remote, TIMELESS, read, wait_for,
-};
+use crate::keyspace::{CLAIM, KeyAccess, Keyspace, Local, PULSE, PageKey, Reach, Remote, read, wait_for};
 use crate::value::{Kind, StoredValue};
 use esker::Slice;
 use esker::encryption::shown;
@@ -102,12 +100,10 @@ impl Collector {
     }
 
     fn judge(&mut self, storage: Storage<'_>) {
-        let (listed, all_claim) = (std::mem::take(&mut self.listed), storage.keyspace.all_claim_trees());
+        let listed = std::mem::take(&mut self.listed);
         let mut owners: BTreeMap<&[u8], Vec<PageId>> = BTreeMap::new();
         for PageKey { owner, tree, page } in listed.iter().filter_map(|key| PageKey::decode(key)) {
-            if all_claim || tree >= TIMELESS {
-                owners.entry(owner).or_default().push((tree, page));
-            }
+            owners.entry(owner).or_default().push((tree, page));
         }
         for (owner, pages) in owners {
             match self.collect(storage, owner, pages) {
@@ -200,7 +196,7 @@ fn unused(
         return Ok(pages);
     };
     let kind = Kind::of(&header.value).ok_or(ErrorReply::WRONG_TYPE)?;
-    let collection = Collection::open(kind, &header.value, storage.home(owner, kind, &header.value))?;
+    let collection = Collection::open(kind, &header.value, storage.home(owner, kind))?;
     let (mut is_used, mut trees) =
         (vec![false; pages.len()], pages.iter().map(|(tree, _)| *tree).collect::<Vec<_>>());
     trees.dedup();

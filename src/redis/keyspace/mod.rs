@@ -19,10 +19,9 @@ pub use cursors::{ScanPosition, cursor_bits, first_token};
 pub(crate) use cursors::{ScanPositions, hash, hash_bits};
 pub use glob::Glob;
 pub(crate) use locks::{KeyLocks, StripeGuards, Stripes};
-pub(crate) use pages::{CLAIM, PULSE, PageKey, TIMELESS};
+pub(crate) use pages::{CLAIM, PULSE, PageKey};
 pub use pages::{
-    LEASE_OVER, PAGE_LEASE, PAGE_PREFIX, PageChanges, PageList, PageSource, Pages, by_collection, is_claim,
-    is_page, owner_of_page,
+    PAGE_PREFIX, PageChanges, PageList, PageSource, Pages, by_collection, is_claim, is_page, owner_of_page,
 };
 pub use reach::{
     Answer, AnswerAll, Cleared, KeyAccess, Keyspace, Local, Outbox, Put, Reach, Remote, Sent, read,

@@ -5,15 +5,6 @@
 
 use crate::error_reply::ErrorReply;
 use esker::Slice;
-use std::time::Duration;
-
-/// Releases before 0.1.4 had to write a header within this time after its first page. Nothing uses it.
-pub const PAGE_LEASE: Duration = Duration::from_secs(300);
-
-/// Their reply to a command that had passed [`PAGE_LEASE`].
-pub const LEASE_OVER: ErrorReply = ErrorReply::fixed(
-    "ERR nothing was done: writing the collection took more than five minutes; use smaller steps",
-);
 
 /// How the key of every page begins. It must never change. It sorts behind all text.
 pub const PAGE_PREFIX: &[u8] = b"\xff\xffesker-page\x9c\x41\xe7\x0b\xd2\x58{\0";
@@ -28,10 +19,6 @@ pub(crate) const CLAIM: u128 = 0;
 
 /// The id of a tree's *pulse*, the only page that changes. It shows that a slow writer is still at work.
 pub(crate) const PULSE: u128 = 1;
-
-/// These bits are set in the id of each tree since 0.1.4. Earlier releases have the time there. Their
-/// collectors read the year 2105, and so leave the tree alone.
-pub(crate) const TIMELESS: u64 = 0xff << 56;
 
 /// Whether a key is that of the page that claims a new tree.
 pub fn is_claim(key: &[u8]) -> bool {

@@ -61,22 +61,6 @@ pub trait Keyspace: Any + Pages {
         false
     }
 
-    /// Whether some of those nodes may run a release that knows neither pages nor wake-ups.
-    fn has_old_nodes(&self) -> bool {
-        false
-    }
-
-    /// Whether all nodes that have its pages can read patches in them, as releases from 0.1.3 on do. A shared
-    /// keyspace must say so.
-    fn all_read_patches(&self) -> bool {
-        !self.is_shared()
-    }
-
-    /// Whether all nodes that write it claim their new trees, as releases from 0.1.4 on do.
-    fn all_claim_trees(&self) -> bool {
-        true
-    }
-
     /// Whether pairs may vanish, as they do in a cache.
     fn evicts(&self) -> bool {
         false

@@ -1,5 +1,4 @@
-//! The stored form of a *short list*: one that has no pages. Nodes of 0.1.1 read and write it too, and know
-//! no other.
+//! The stored form of a *short list*: one that has no pages.
 //!
 //! ```text
 //!   ┌───────────────┬────────────────┬───────┬────────────────┬───────┬──

@@ -8,10 +8,6 @@ use crate::runtime::{self, ServeError};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, error::Error};
 use std::path::PathBuf;
 
-/// The warning about `--password`.
-const VISIBLE_PASSWORD: &str = "other users of this machine can see --password in the process list; set `password` in the file \
-                                of --config, or set ESKER_PASSWORD";
-
 /// The flags of `serve`: `--config`, and one flag for each entry of `OPTIONS`.
 pub(crate) struct Serve {
     config: Option<PathBuf>,
@@ -100,8 +96,17 @@ impl Serve {
             flags: self.options.clone(),
         };
         let config = sources.load()?;
-        if self.options.iter().any(|(name, _)| name == "password") {
-            say(&format!("warning: {VISIBLE_PASSWORD}"));
+        let is_given = |name: &str| self.options.iter().any(|(given, _)| given == name);
+        for name in OPTIONS
+            .iter()
+            .filter(|option| option.is_secret())
+            .map(|option| option.name)
+            .filter(|name| is_given(name))
+        {
+            let variable = name.to_uppercase().replace('-', "_");
+            say(&format!(
+                "warning: other users of this machine can see --{name} in the process list; set `{name}` in the file of --config, or set ESKER_{variable}"
+            ));
         }
         // The server runs even if nobody reads its output.
         let announce = |lines: &[String]| lines.iter().for_each(|line| drop(print_line(line)));

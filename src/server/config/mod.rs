@@ -91,7 +91,10 @@ pub(crate) struct Config {
     pub(crate) threads: usize,
     pub(crate) log: tracing::Level,
     pub(crate) password: Option<String>,
-    /// Whether clients on other machines are refused while there is no password.
+    /// What other nodes must know, if it is not `password`.
+    pub(crate) cluster_secret: Option<String>,
+    pub(crate) old_cluster_secret: Option<String>,
+    /// Whether clients and nodes on other machines are refused while they have nothing to prove.
     pub(crate) protected_mode: bool,
     pub(crate) tls: TlsFiles,
     /// The ports that also take connections without TLS.
@@ -182,6 +185,8 @@ impl Default for Config {
             threads: default_threads(),
             log: tracing::Level::INFO,
             password: None,
+            cluster_secret: None,
+            old_cluster_secret: None,
             protected_mode: true,
             tls: TlsFiles::default(),
             tls_optional: Vec::new(),

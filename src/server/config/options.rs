@@ -54,7 +54,7 @@ impl OptionInfo {
 
     /// Returns whether the option's value must be hidden.
     pub(crate) fn is_secret(&self) -> bool {
-        self.name == "password"
+        ["password", "cluster-secret", "old-cluster-secret"].contains(&self.name)
     }
 }
 
@@ -381,10 +381,24 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         show: |c| c.password.clone().unwrap_or_default(),
     },
     OptionInfo {
+        name: "cluster-secret",
+        kind: "text",
+        what: "What nodes without certificates prove to each other. Without it, they use `password`.",
+        set: |c, v| value::filled(v.text()?).map(|text| c.cluster_secret = Some(text.to_owned())),
+        show: |c| c.cluster_secret.clone().unwrap_or_default(),
+    },
+    OptionInfo {
+        name: "old-cluster-secret",
+        kind: "text",
+        what: "A second secret, for the nodes that lack the new one while it changes.",
+        set: |c, v| value::filled(v.text()?).map(|text| c.old_cluster_secret = Some(text.to_owned())),
+        show: |c| c.old_cluster_secret.clone().unwrap_or_default(),
+    },
+    OptionInfo {
         name: "protected-mode",
         kind: "yes or no",
-        what: "Whether clients of other machines are refused while there is neither `password` nor `users`. By HTTP they may still read health \
-               and metrics.",
+        what: "Whether clients and nodes of other machines are refused while they have nothing to prove. By HTTP they may still read \
+               health and metrics.",
         set: |c, v| value::boolean(v.text()?).map(|yes| c.protected_mode = yes),
         show: |c| if c.protected_mode { "yes" } else { "no" }.to_owned(),
     },

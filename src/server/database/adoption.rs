@@ -24,7 +24,7 @@ use esker_cluster::request::{Level, Response};
 use esker_cluster::store::{Change, KeyspaceId, MAX_USER_KEY_LEN, counted_pair_bytes};
 use esker_redis::keyspace::{PAGE_PREFIX, is_page};
 use esker_redis::value::millis_of;
-use esker_redis::{ErrorReply, PlainKeyspace, needs_0_1_3};
+use esker_redis::{ErrorReply, PlainKeyspace};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -40,18 +40,6 @@ const COPIED: &[u8] = b"copied";
 pub(super) const ADOPTING: ErrorReply = ErrorReply::fixed(
     "TRYAGAIN the keyspace is being adopted by the cluster and accepts writes again when that is done",
 );
-
-/// Why a collection is neither adopted nor restored.
-pub(crate) const NEEDS_UPGRADE: &str = "a collection has a form that releases before 0.1.3 cannot read, and a node runs such a \
-    release or is down; upgrade and start all nodes, and try again";
-
-/// What the cluster accepts.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Accepted {
-    pub(crate) max_pair_bytes: u64,
-    /// Whether all members have said that they run 0.1.3 or later.
-    pub(crate) is_upgraded: bool,
-}
 
 /// How many pairs are written concurrently.
 const AT_ONCE: usize = 256;
@@ -151,7 +139,7 @@ impl Adoption {
         name: &str,
         plain: &Arc<PlainKeyspace>,
         replicated: &ReplicatedKeyspace,
-        accepted: Accepted,
+        max_pair_bytes: u64,
     ) -> Result<(), String> {
         // The plain pairs are deleted afterwards, so their copies must survive a power loss.
         let replicated = Arc::new(replicated.synced());
@@ -166,7 +154,7 @@ impl Adoption {
                 ));
             }
             let (plain, name) = (plain.clone(), name.to_owned());
-            blocking(move || close(&plain, &name, accepted)).await??;
+            blocking(move || close(&plain, &name, max_pair_bytes)).await??;
         }
         // The collector would take a page that arrives long before its header.
         self.copy_from(Bound::Unbounded, |key| !is_page(key), plain, &replicated, id).await?;
@@ -228,23 +216,19 @@ async fn is_empty(replicated: &ReplicatedKeyspace, id: KeyspaceId) -> Result<boo
 
 /// Makes the plain keyspace refuse writes, and records the stage `copying`. Fails if the cluster does not
 /// accept a pair, or if the store returns an error. The keyspace then accepts writes again.
-fn close(plain: &PlainKeyspace, name: &str, accepted: Accepted) -> Result<(), String> {
+fn close(plain: &PlainKeyspace, name: &str, max_pair_bytes: u64) -> Result<(), String> {
     plain.close(ADOPTING);
-    let checked =
-        check(plain, accepted).and_then(|()| record_stage(plain, name, COPYING).map_err(|e| e.to_string()));
+    let checked = check(plain, max_pair_bytes)
+        .and_then(|()| record_stage(plain, name, COPYING).map_err(|e| e.to_string()));
     if checked.is_err() {
         plain.reopen();
     }
     checked
 }
 
-fn check(plain: &PlainKeyspace, accepted: Accepted) -> Result<(), String> {
-    let Accepted { max_pair_bytes, is_upgraded } = accepted;
+fn check(plain: &PlainKeyspace, max_pair_bytes: u64) -> Result<(), String> {
     for pair in plain.data().range(..) {
         let (key, value) = pair.map_err(|error| error.to_string())?;
-        if !is_upgraded && needs_0_1_3(&key, &value) {
-            return Err(NEEDS_UPGRADE.to_owned());
-        }
         let bytes = counted_pair_bytes(&key, value.len()) as u64;
         if bytes > max_pair_bytes {
             return Err(format!(

@@ -1,7 +1,7 @@
 //! [`Databases`]: the served keyspaces, by the numbers that `SELECT` uses. [`ServedKeyspace`]: one of them,
 //! plain or replicated.
 
-use super::adoption::{self, Accepted, Adoption, AdoptionProgress, Stage};
+use super::adoption::{self, Adoption, AdoptionProgress, Stage};
 use super::atomic_use::AtomicUse;
 use super::old_expiries::{self, RESERVED_SUFFIXES};
 use super::replicated::ReplicatedKeyspace;
@@ -97,13 +97,13 @@ impl Database {
 
     /// Converts the plain keyspace to a replicated one. [`adoption`](Database::adoption) tells whether that
     /// worked.
-    pub(crate) async fn adopt(&self, accepted: Accepted) {
+    pub(crate) async fn adopt(&self, max_pair_bytes: u64) {
         let Some(plain) = &self.plain else { return };
         if plain.db().memory_usage().is_some() {
             let why = "`maxmemory` makes this server a cache, whose keyspaces cannot be replicated";
             return self.adoption.end(Err(why.to_owned()));
         }
-        let copied = self.adoption.copy(&self.name, plain, &self.replicated, accepted).await;
+        let copied = self.adoption.copy(&self.name, plain, &self.replicated, max_pair_bytes).await;
         let ended = copied.and_then(|()| {
             // From here on, commands use the replicated keyspace. It has all pairs, and the stage `copied` is
             // durable.

@@ -8,7 +8,7 @@ mod old_expiries;
 mod replicated;
 mod sweep;
 
-pub(crate) use adoption::{Accepted, AdoptionProgress, NEEDS_UPGRADE};
+pub(crate) use adoption::AdoptionProgress;
 pub(crate) use atomic_use::{ATOMIC_COMMANDS, TO_LINEARIZABLE};
 pub(crate) use databases::{Database, Databases, OpenError, ServedKeyspace};
 pub(crate) use esker_redis::value::{STRING_LIKE_COLLECTION, is_collection, now_ms};

@@ -157,8 +157,8 @@ impl Events {
         view.state.as_ref().map(|cluster| cluster.cluster)
     }
 
-    fn receive(&self, bytes: &[u8]) -> Result<(), batch::Malformed> {
-        let Some((header, events, steps)) = batch::decode(bytes)? else { return Ok(()) };
+    fn receive(&self, bytes: &[u8]) -> Result<(), prost::DecodeError> {
+        let (header, events, steps) = batch::decode(bytes)?;
         let state = &mut *self.state();
         let is_ours = self.note_members(state) == Some(header.cluster);
         let Some(missed) = is_ours.then(|| state.peers.hear(header, Instant::now())).flatten() else {
@@ -221,8 +221,7 @@ impl Events {
             self.is_restoring.store(has_mark || state.peers.tell_of_restore(), Ordering::Relaxed);
         }
         let takes_restore = state.restore == Some(RestorePart::TakesPairs);
-        let stance =
-            Stance { wants_changes, sends_changes, obeys_fences: true, takes_restore, has_mark, setting };
+        let stance = Stance { wants_changes, sends_changes, takes_restore, has_mark, setting };
         if std::mem::replace(&mut state.own.stance, stance) != stance {
             self.send(state, [], batch::append);
         }
@@ -248,17 +247,8 @@ impl Events {
 
     /// Whether all other members have said that they take no restore.
     pub(crate) fn none_takes_restore(&self) -> bool {
-        self.all_said(|peer| !peer.takes_restore)
-    }
-
-    /// Whether all other members have said that they run 0.1.4 or later.
-    pub(crate) fn all_obey_fences(&self) -> bool {
-        self.all_said(|peer| peer.obeys_fences)
-    }
-
-    fn all_said(&self, holds: fn(Stance) -> bool) -> bool {
         let state = &mut *self.state();
-        self.note_members(state).is_some() && state.peers.all_said(holds)
+        self.note_members(state).is_some() && state.peers.all_said(|peer| !peer.takes_restore)
     }
 
     fn is_agreed(&self) -> bool {

@@ -5,7 +5,7 @@
 //! effect.
 
 use super::call::{Call, Refused, bad_request, conflict, not_found, value};
-use crate::database::{Accepted, AdoptionProgress, Database, ServedKeyspace};
+use crate::database::{AdoptionProgress, Database, ServedKeyspace};
 use crate::server::Server;
 use crate::tasks;
 use serde_json::{Value, json};
@@ -36,8 +36,7 @@ pub(super) async fn adopt(Call { server, is_post, query, .. }: Call) -> Result<V
     let adoption = format!("the adoption of the keyspace `{name}`");
     tasks::spawn(async move {
         let Some(database) = server.databases.get(number) else { return };
-        let is_upgraded = server.is_cluster_upgraded().await;
-        database.adopt(Accepted { max_pair_bytes: server.config.max_pair_bytes, is_upgraded }).await;
+        database.adopt(server.config.max_pair_bytes).await;
         match database.adoption() {
             (AdoptionProgress::Failed(why), _) => tracing::warn!("{adoption} failed: {why}"),
             (_, pairs) => tracing::info!("{adoption} ended: {pairs} pairs"),

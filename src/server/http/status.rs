@@ -8,7 +8,6 @@ use crate::server::{Server, why_no_writes};
 use esker_cluster::{MemberStatus, NodeId, NodeStatus, Problem};
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::sync::atomic::Ordering;
 
 /// Builds the `/status` document. Its field `node` is null if the node is stopped, and `recent` unless it is
 /// asked for.
@@ -24,8 +23,6 @@ pub(super) async fn document(Call { server, query, recent, .. }: Call) -> Result
     let rates: HashMap<NodeId, u64> = rates.await.unwrap_or_default();
     Ok(json!({
         "version": env!("CARGO_PKG_VERSION"),
-        "has_old_nodes": server.has_old_nodes.load(Ordering::Relaxed),
-        "is_upgraded": server.all_read_receipts.load(Ordering::Relaxed),
         "run_id": server.run_id,
         "uptime_seconds": server.started.elapsed().as_secs(),
         "ready": readiness.is_ok(),

@@ -180,9 +180,8 @@ pub(super) async fn random_key(requester: &Requester, random: u64) -> Result<Opt
     Ok(None)
 }
 
-/// Deletes all keys with one request. Replicas that are unreachable catch up later. A linearizable keyspace,
-/// and a node of 0.1.0, lack that request. Each key is then deleted separately, and pages are left to the
-/// collector.
+/// Deletes all keys with one request. Replicas that are unreachable catch up later. A linearizable keyspace
+/// lacks that request. Each key is then deleted separately, and pages are left to the collector.
 pub(super) async fn clear(requester: &Requester) -> Result<(), ErrorReply> {
     let mut clear = requester.keyspace.request(requester.id()?, Operation::Clear, requester.levels.write);
     clear.timeout = CLEARING;

@@ -49,14 +49,12 @@ pub(crate) async fn collect_pages(server: Arc<Server>) {
 fn choose(server: &Server, database: usize) -> Option<Choice> {
     // Without consensus, any one replica may have a header that the others lack.
     let choice = Choice::of(server, database, Levels { read: Level::All, write: Level::All })?;
-    let events = &server.events;
     let is_reliable = match choice.kind {
         Kind::Plain => true,
         Kind::Absent | Kind::Replicated(Copies::Unsealed, _) => false,
         // A command that began before the last other member left holds no header lock.
         Kind::Replicated(Copies::Single, _) => server.databases.get(database)?.replicated().rounds.is_idle(),
-        Kind::Replicated(Copies::Quorum, _) => events.none_takes_restore() && events.all_obey_fences(),
-        Kind::Replicated(Copies::Linearizable, _) => events.none_takes_restore(),
+        Kind::Replicated(Copies::Quorum | Copies::Linearizable, _) => server.events.none_takes_restore(),
     };
     (is_reliable && !server.is_restoring.load(Ordering::Relaxed)).then_some(choice)
 }

@@ -75,10 +75,8 @@ pub(super) fn begin_unsealed(requester: Requester, keys: Vec<Slice>) -> Result<B
 fn rewrite(requester: &Requester, key: Slice, change: Change, read: Context) -> Result<Request, ErrorReply> {
     let is_marked = match (requester.keyspace.mode(), &change) {
         (Some(ConflictMode::LastWriteWins), _) => true,
-        // A replaced header may have lost its pages. In this mode, older releases could refuse the mark.
-        (Some(ConflictMode::Causal), Change::Put { value, .. }) => {
-            is_collection(value) && requester.server.events.all_obey_fences()
-        }
+        // A replaced header may have lost its pages.
+        (Some(ConflictMode::Causal), Change::Put { value, .. }) => is_collection(value),
         _ => false,
     };
     if !is_marked {

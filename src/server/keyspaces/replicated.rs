@@ -12,7 +12,7 @@ use esker_redis::keyspace::{
     Cleared, KeyCounts, Keyspace, Later, Matches, PageList, PageSource, Pages, Reach, Scan, ScanPage,
     wait_for,
 };
-use esker_replicated::{Connection as _, pages};
+use esker_replicated::pages;
 use std::any::Any;
 use std::sync::Arc;
 
@@ -84,19 +84,6 @@ impl Pages for Replicated {
 impl Keyspace for Replicated {
     fn now_ms(&self) -> u64 {
         self.replicas.requester.keyspace.node.now_ms()
-    }
-
-    fn all_claim_trees(&self) -> bool {
-        self.replicas.requester.server.events.all_obey_fences()
-    }
-
-    fn has_old_nodes(&self) -> bool {
-        self.is_shared() && self.replicas.requester.has_old_nodes()
-    }
-
-    /// Patches came with the same release as receipts.
-    fn all_read_patches(&self) -> bool {
-        self.replicas.requester.all_read_receipts()
     }
 
     fn reach(&self) -> Reach<'_> {

@@ -171,14 +171,6 @@ impl Connection for Requester {
         &self.keyspace.receipts
     }
 
-    fn has_old_nodes(&self) -> bool {
-        self.server.has_old_nodes.load(Ordering::Relaxed)
-    }
-
-    fn all_read_receipts(&self) -> bool {
-        self.server.all_read_receipts.load(Ordering::Relaxed)
-    }
-
     fn record_acks(&self, acks: u32) {
         self.acks.store(acks, Ordering::Relaxed);
     }

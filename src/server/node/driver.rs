@@ -14,6 +14,7 @@
 //! A store operation may take long if it syncs, reads much data, or waits in a write stall. Before such an
 //! operation, the driver moves its thread's other tasks to another thread.
 
+use super::admission::Admission;
 use super::clock::Clock;
 use super::handle::{NodeHandle, Shared};
 use super::identity::Opened;
@@ -94,12 +95,13 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
-/// Starts a node on an open store, without TLS. It runs on the current tokio runtime.
+/// Starts a node on an open store, without TLS. It takes only nodes of its own machine, and runs on the
+/// current tokio runtime.
 ///
 /// # Errors
 /// If the cluster state in the store is damaged.
 pub fn start(config: NodeConfig, opened: Opened) -> Result<Started, StartError> {
-    start_with(config, opened, None)
+    start_with(config, opened, None, Admission::default())
 }
 
 /// Starts the node of a server. It uses these certificates, if there are any.
@@ -110,6 +112,7 @@ pub(crate) fn start_with(
     config: NodeConfig,
     opened: Opened,
     tls: Option<Arc<Tls>>,
+    admission: Admission,
 ) -> Result<Started, StartError> {
     let Opened { store, entropy } = opened;
     let bytes = store.cluster_state_bytes();
@@ -120,8 +123,17 @@ pub(crate) fn start_with(
     let now = clock.read();
     let node = Node::new(config, store.identity(), kept, store.hints_waiting(), store.marks(), entropy, now)
         .with_decisions(decisions.unwrap_or_default());
-    let (inbox, traffic, listener) = (Inbox::new(), Traffic::default(), OnceLock::new());
-    let shared = Arc::new(Shared { clock, inbox, store, traffic, calls: Default::default(), tls, listener });
+    let shared = Arc::new(Shared {
+        clock,
+        inbox: Inbox::new(),
+        store,
+        traffic: Traffic::default(),
+        calls: Default::default(),
+        tls,
+        admission: watch::Sender::new(Arc::new(admission)),
+        refusals: Default::default(),
+        listener: OnceLock::new(),
+    });
     let (views, view) =
         watch::channel(Arc::new(View { id: node.id(), state: None, undecided: BTreeSet::new() }));
     let (fatal_sender, fatal) = oneshot::channel();

@@ -1,5 +1,6 @@
 //! [`NodeHandle`]: access to a running node for the rest of the process.
 
+use super::admission::Admission;
 use super::clock::Clock;
 use super::inbox::{Inbox, InboxItem, reject};
 use super::responders::{BatchResponder, ResponseCallback, ResponseSink, STOPPED, interrupted};
@@ -7,16 +8,17 @@ use super::traffic::{Traffic, count};
 use super::view::View;
 use crate::metrics::Histogram;
 use crate::tasks;
-use crate::tls::Tls;
+use crate::tls::{Tls, warn_once};
 use bytes::Bytes;
 use esker_cluster::ClusterState;
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::message::encoding::{MalformedMessage, decode_shared};
 use esker_cluster::request::{PendingToken, Request, Response, SessionToken};
 use esker_cluster::store::{KeyspaceDefinition, KeyspaceId, Store, StoreFailure};
-use esker_cluster::{Event, Node, NodeStatus};
+use esker_cluster::{Address, Event, Node, NodeStatus};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use tokio::sync::{oneshot, watch};
 
 /// What the driver and all handles share.
@@ -29,7 +31,20 @@ pub(super) struct Shared {
     pub(super) calls: Histogram,
     /// The certificates, if connections are encrypted.
     pub(super) tls: Option<Arc<Tls>>,
+    pub(super) admission: watch::Sender<Arc<Admission>>,
+    /// The addresses whose last handshake failed, each with a sentence for the operator.
+    pub(super) refusals: Mutex<BTreeMap<Address, String>>,
     pub(super) listener: OnceLock<Weak<dyn Listener>>,
+}
+
+impl Shared {
+    pub(super) fn admission(&self) -> Arc<Admission> {
+        self.admission.borrow().clone()
+    }
+
+    pub(super) fn refusals(&self) -> MutexGuard<'_, BTreeMap<Address, String>> {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Hears what the subscribers of this node may want to know.
@@ -49,10 +64,10 @@ pub struct NodeHandle {
 }
 
 /// Why messages from another node were refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameFault {
-    /// A message cannot be decoded. Only the messages before it were accepted.
-    Malformed(MalformedMessage),
+    /// The checksum of a message does not fit. Only the messages before it were accepted.
+    Damaged,
     /// The node is stopped.
     Stopped,
 }
@@ -60,7 +75,7 @@ pub enum FrameFault {
 impl fmt::Display for FrameFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            FrameFault::Malformed(malformed) => malformed.fmt(f),
+            FrameFault::Damaged => MalformedMessage::Checksum.fmt(f),
             FrameFault::Stopped => f.write_str(STOPPED),
         }
     }
@@ -252,7 +267,8 @@ impl NodeHandle {
     /// Receives messages from another node. Waits while too many earlier messages are not handled yet.
     ///
     /// # Errors
-    /// If a message cannot be decoded, or the node is stopped.
+    /// If a message was damaged, or the node is stopped. An intact message that this node cannot use is dropped,
+    /// as if the network had lost it.
     pub async fn receive(&self, frames: Vec<Bytes>) -> Result<(), FrameFault> {
         let traffic = &self.shared.traffic;
         let (mut messages, mut bytes, mut fault) = (Vec::with_capacity(frames.len()), 0, None);
@@ -263,10 +279,15 @@ impl NodeHandle {
                     bytes += len;
                     messages.push(envelope);
                 }
-                Err(malformed) => {
+                Err(MalformedMessage::Checksum) => {
                     self.count_malformed();
-                    fault = Some(FrameFault::Malformed(malformed));
+                    fault = Some(FrameFault::Damaged);
                     break;
+                }
+                // The link is sound, and the requests of other clients need it.
+                Err(unusable) => {
+                    count(&traffic.frames_dropped, 1);
+                    warn_once(format!("a message from another node is dropped: {unusable}"));
                 }
             }
         }
@@ -279,6 +300,21 @@ impl NodeHandle {
             }
         }
         fault.map_or(Ok(()), Err)
+    }
+
+    /// What other nodes must prove.
+    pub(crate) fn admission(&self) -> Arc<Admission> {
+        self.shared.admission()
+    }
+
+    /// Changes what other nodes must prove. Connections that are open stay so.
+    pub(crate) fn set_admission(&self, admission: Admission) {
+        self.shared.admission.send_replace(Arc::new(admission));
+    }
+
+    /// Says for each node with which the last handshake failed why it did.
+    pub(crate) fn refusals(&self) -> Vec<String> {
+        self.shared.refusals().values().cloned().collect()
     }
 
     /// Sends a batch of events to all other members. It is dropped if too many are waiting.

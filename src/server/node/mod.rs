@@ -12,6 +12,7 @@
 //! rare synced writes of [`Store::execute`](esker_cluster::store::Store::execute), and before writes while
 //! the store stalls.
 
+mod admission;
 mod beside;
 mod clock;
 mod driver;
@@ -27,6 +28,7 @@ mod transport;
 mod upkeep;
 mod view;
 
+pub(crate) use admission::{Admission, Challenge, Visitor, new_challenge};
 pub(crate) use driver::start_with;
 pub use driver::{StartError, Started, start};
 pub(crate) use handle::Listener;
@@ -35,5 +37,5 @@ pub(crate) use identity::wall_millis;
 pub use identity::{Opened, open};
 pub(crate) use responders::ResponseSink;
 pub use traffic::{Traffic, TrafficCounts};
-pub(crate) use transport::{FOUND_AFTER, FRAME_MAX};
+pub(crate) use transport::{EARLIER_RELEASE, FOUND_AFTER, FRAME_MAX};
 pub use view::View;

@@ -352,6 +352,8 @@ mod tests {
         store.db().keyspace("k.heads").unwrap().put(storage_key, "").unwrap();
         let (traffic, calls, tls, listener) = Default::default();
         Arc::new(Shared {
+            admission: Default::default(),
+            refusals: Default::default(),
             clock: Clock::start(),
             inbox: Inbox::new(),
             store: Arc::new(store),

@@ -35,13 +35,13 @@ counters! {
     /// Bytes of the messages that were received and decoded.
     bytes_in,
     /// Messages that were dropped: the queue was full, the connection was refused or broke, or the message
-    /// was too long.
+    /// was too long. Also received ones that this node cannot use.
     frames_dropped,
     /// Connections that were made.
     connects,
     /// Connections that were refused or broke.
     disconnects,
-    /// Streams that were closed because a message could not be decoded.
+    /// Streams that were closed because a message was damaged.
     malformed,
 }
 

@@ -12,10 +12,11 @@
 //!            PeerLost; the queue is dropped
 //! ```
 
+use super::admission::{Challenges, new_challenge};
 use super::handle::Shared;
 use super::traffic::count;
-use crate::proto::v1::Frames;
-use crate::proto::v1::peer_client::PeerClient;
+use crate::proto::peer::peer_client::PeerClient;
+use crate::proto::peer::{Empty, Frames};
 use crate::tasks;
 use crate::tls::{NodeConnector, Tls, warn_once};
 use bytes::Bytes;
@@ -27,14 +28,15 @@ use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Request, Status, Streaming};
 
 /// The most bytes in the queue of one address. An empty queue also takes a longer message.
 const QUEUE_BYTES: usize = 64 << 20;
@@ -45,6 +47,10 @@ const COALESCE_BYTES: usize = 256 << 10;
 /// The size limit of a message between nodes. At practical value sizes, one message can hold all siblings
 /// (concurrent values) of a key.
 pub(crate) const FRAME_MAX: usize = 96 << 20;
+
+/// Why this node and one of an earlier release do not talk.
+pub(crate) const EARLIER_RELEASE: &str = "releases up to 0.1.4 speak another protocol than later ones: stop all nodes \
+                                          of the cluster, upgrade each, and start them again";
 
 const BACK_OFF_FIRST: Duration = Duration::from_millis(50);
 const BACK_OFF_LAST: Duration = Duration::from_secs(2);
@@ -255,6 +261,9 @@ impl Queue {
 
 /// The messages of a queue, as a gRPC stream.
 struct FrameStream {
+    /// Holds the messages back until the other node has proved itself. If its sender is dropped instead, the
+    /// stream ends without any.
+    gate: Option<oneshot::Receiver<()>>,
     queue: Arc<Queue>,
     shared: Arc<Shared>,
 }
@@ -262,7 +271,13 @@ struct FrameStream {
 impl Stream for FrameStream {
     type Item = Frames;
 
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Frames>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Frames>> {
+        if let Some(gate) = &mut self.gate {
+            if ready!(Pin::new(gate).poll(context)).is_err() {
+                return Poll::Ready(None);
+            }
+            self.gate = None;
+        }
         let mut waiting = self.queue.waiting();
         if waiting.frames.is_empty() {
             if waiting.closed {
@@ -305,6 +320,7 @@ impl Peer {
             if self.pause(failures).await {
                 used = Instant::now();
             } else if used.elapsed() >= IDLE_LIMIT {
+                self.shared.refusals().remove(&self.address);
                 return;
             }
             if self.queue.is_over() {
@@ -361,33 +377,69 @@ impl Peer {
     /// Connects, and sends until the connection ends. Returns how long it lasted.
     async fn connection(&self) -> Duration {
         let address = &self.address;
-        let channel = match connect(address, self.shared.tls.as_ref()).await {
-            Ok(channel) => channel,
-            Err(e) => {
-                tracing::debug!("peer {address} cannot be reached: {}", cause(&e));
+        let mut answer = match self.open_stream().await {
+            Ok(answer) => answer,
+            Err(status) => {
+                self.note_failure(&status);
                 return Duration::ZERO;
             }
         };
+        self.shared.refusals().remove(address);
         let since = Instant::now();
         count(&self.shared.traffic.connects, 1);
         self.shared.inbox.tell(Event::PeerFound(address.clone()));
-        let outpour = FrameStream { queue: self.queue.clone(), shared: self.shared.clone() };
-        match PeerClient::new(channel).exchange(outpour).await {
+        match answer.message().await {
             Ok(_) => tracing::debug!("the stream to peer {address} ended"),
-            Err(status) if status.code() == tonic::Code::InvalidArgument => {
+            Err(status) if status.code() == Code::InvalidArgument => {
                 tracing::warn!("peer {address} refuses the messages of this node: {}", status.message());
-            }
-            // A node that takes only TLS sends the HTTP/2 error INADEQUATE_SECURITY, which the library turns
-            // into this status.
-            Err(status) if status.code() == tonic::Code::PermissionDenied => warn_once(format!(
-                "the node at {address} cannot be reached: it takes only TLS; set `tls-cert`, `tls-key` and `tls-ca` for this one too"
-            )),
-            Err(status) if status.code() == tonic::Code::Unauthenticated => {
-                warn_once(format!("the node at {address} refuses this one: {}", status.message()));
             }
             Err(status) => tracing::debug!("the connection to peer {address} broke: {status}"),
         }
         since.elapsed()
+    }
+
+    /// Connects, does the handshake, and begins to send. Returns the response, which ends with the stream.
+    async fn open_stream(&self) -> Result<Streaming<Empty>, Status> {
+        let connected = connect(&self.address, self.shared.tls.as_ref()).await;
+        let mut client = PeerClient::new(connected.map_err(|error| Status::unavailable(cause(&error)))?);
+        let theirs = client.greet(Empty {}).await?.into_inner().challenge;
+        let mine = new_challenge().ok_or_else(|| Status::unavailable("the system gives no random bytes"))?;
+        let challenges = Challenges { callee: &theirs, caller: &mine };
+        let admission = self.shared.admission();
+        let (opener, gate) = oneshot::channel();
+        let mut request = Request::new(FrameStream {
+            gate: Some(gate),
+            queue: self.queue.clone(),
+            shared: self.shared.clone(),
+        });
+        *request.metadata_mut() = admission.introduce(&challenges);
+        let response = client.exchange(request).await?;
+        admission.trust(&challenges, response.metadata()).map_err(Status::unauthenticated)?;
+        // If the stream is gone already, the response says why.
+        let _ = opener.send(());
+        Ok(response.into_inner())
+    }
+
+    /// Logs why no stream was opened, and keeps the reason for `status` if an operator must act.
+    fn note_failure(&self, status: &Status) {
+        let address = &self.address;
+        let why = match status.code() {
+            Code::Unauthenticated => status.message(),
+            Code::Unimplemented => EARLIER_RELEASE,
+            // A node that takes only TLS sends the HTTP/2 error INADEQUATE_SECURITY, which the library turns
+            // into this status.
+            Code::PermissionDenied => {
+                "it takes only TLS; set `tls-cert`, `tls-key` and `tls-ca` for this one too"
+            }
+            _ => {
+                tracing::debug!("peer {address} cannot be reached: {}", status.message());
+                self.shared.refusals().remove(address);
+                return;
+            }
+        };
+        let sentence = format!("the node at {address} cannot be reached: {why}");
+        warn_once(sentence.clone());
+        self.shared.refusals().insert(address.clone(), sentence);
     }
 }
 

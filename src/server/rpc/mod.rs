@@ -1,5 +1,5 @@
-//! gRPC: the services for other nodes and for clients, on one listener. `proto/esker.proto` is the
-//! specification.
+//! gRPC: the services for other nodes and for clients, on one listener. `proto/peer.proto` and
+//! `proto/esker.proto` specify them.
 //!
 //! | file | content |
 //! |---|---|
@@ -13,17 +13,17 @@ mod convert;
 mod limits;
 mod peer;
 
-pub use crate::proto::v1 as proto;
+pub use crate::proto::{peer as peer_proto, v1 as proto};
 pub use client::{Check, ClientDefaults};
 pub use limits::Memory;
 
 use crate::limited_listener::{IdleTimeout, LimitedListener};
 use crate::node::NodeHandle;
+use crate::proto::peer::peer_server::{self, PeerServer};
 use crate::serving::Handler;
 use crate::tasks::Boxed;
 use crate::tls::Port;
 use proto::esker_server::EskerServer;
-use proto::peer_server::{self, PeerServer};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +42,9 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// The longest message from a client: a pair and some overhead.
 const CLIENT_MESSAGE_MAX: usize = (64 << 20) + (1 << 20);
+
+/// The longest message from a node that has not proved itself.
+const GREETING_MAX: usize = 4 << 10;
 
 /// The most connections of nodes and clients together. 1024 of them may be lasting.
 pub(crate) const CONNECTIONS: usize = 1152;
@@ -84,15 +87,24 @@ fn answer(
 ) -> Boxed<Result<(), tonic::transport::Error>> {
     let timeout = IdleTimeout::Handshake(HANDSHAKE_TIMEOUT, HANDSHAKE_BYTES);
     let listener = LimitedListener::new(listener, CONNECTIONS, timeout, Port::Peer, node.tls().cloned());
-    let peers = PeerServer::new(peer::Peers { node: node.clone() })
-        .max_decoding_message_size(crate::node::FRAME_MAX + (1 << 20));
+    // Anybody may greet, so only the stream of a node that has proved itself takes long messages.
+    let greetings =
+        PeerServer::new(peer::Peers { node: node.clone() }).max_decoding_message_size(GREETING_MAX);
+    let peers = greetings.clone().max_decoding_message_size(crate::node::FRAME_MAX + (1 << 20));
     let memory = defaults.memory.clone();
     let clients = EskerServer::new(client::Clients { node, defaults })
         .max_decoding_message_size(CLIENT_MESSAGE_MAX)
         .max_encoding_message_size(usize::MAX);
     // Both services are always ready, and answer a path that they do not know with UNIMPLEMENTED.
     let handler = Handler(Arc::new(move |request| match request.uri().path().split('/').nth(1) {
-        Some(peer_server::SERVICE_NAME) => peers.clone().call(request),
+        Some(peer_server::SERVICE_NAME) if request.uri().path().ends_with("/Exchange") => {
+            peers.clone().call(request)
+        }
+        Some(peer_server::SERVICE_NAME) => greetings.clone().call(request),
+        Some(peer::EARLIER_SERVICE) => {
+            let refusal = peer::refuse_earlier_release(request.extensions()).into_http();
+            Box::pin(std::future::ready(Ok(refusal)))
+        }
         _ => limits::call(memory.as_ref(), request, |request| clients.clone().call(request)),
     }));
     Box::pin(accept(listener, handler))

@@ -258,7 +258,9 @@ fn open(
     let cache = cache::open(&config, &store.store)?;
     // Other nodes and gRPC clients would reach the store on disk, which a cache does not serve.
     let peer_listener = if cache.is_some() { None } else { Some(peer.listen()?) };
-    let started = node::start_with(node_config(&config, addresses), store, tls).map_err(|e| e.to_string())?;
+    let started =
+        node::start_with(node_config(&config, addresses), store, tls, crate::access::admission(&config))
+            .map_err(|e| e.to_string())?;
     let server = Server::new(config, started.handle, cache, COMMANDS).map_err(|e| e.to_string())?;
     let _ = server.addresses.set(addresses);
     server.is_restoring.store(unfinished_restore(&server.db).is_some(), Ordering::Relaxed);

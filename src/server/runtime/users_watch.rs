@@ -1,7 +1,8 @@
 //! Reloads the users from the configuration file while the server runs. Other options are read only at the
 //! start.
 
-use crate::config::Sources;
+use crate::access::admission;
+use crate::config::{Config, Sources};
 use crate::server::Server;
 use crate::tasks;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub(super) async fn watch_users(server: Arc<Server>, sources: Sources) {
         if users == handled {
             seen = None;
         } else if users == seen {
-            match found.and_then(|config| server.access.replace(&config)) {
+            match found.and_then(|config| apply(&server, &config)) {
                 Ok(true) => tracing::info!("the users in the configuration have changed, and are in force"),
                 Ok(false) => {}
                 Err(why) => {
@@ -42,4 +43,12 @@ pub(super) async fn watch_users(server: Arc<Server>, sources: Sources) {
         }
         tokio::time::sleep(EVERY).await;
     }
+}
+
+/// Puts the users of `config` in force, and returns whether they have changed. The password may also be the
+/// secret of the nodes, so a revoked one lets no further node in.
+fn apply(server: &Server, config: &Config) -> Result<bool, String> {
+    let has_changed = server.access.replace(config)?;
+    server.node.set_admission(admission(config));
+    Ok(has_changed)
 }

@@ -24,14 +24,13 @@ const FAREWELL: Duration = Duration::from_secs(1);
 /// The first byte of a TLS handshake. Requests in the other protocols of a node never begin with it.
 pub(super) const TLS_BEGINS: u8 = 0x16;
 
-/// A shared flag that says whether the other side of a connection may send node-to-node messages. If the port
-/// requires TLS, the flag is set only after the other side presents a certificate signed by the cluster's
-/// authority.
+/// A shared flag that is set once the other side of a connection has shown a certificate signed by the
+/// cluster's authority.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Proof(Arc<AtomicBool>);
 
 impl Proof {
-    pub(super) fn give(&self) {
+    fn give(&self) {
         self.0.store(true, Ordering::Release);
     }
 
@@ -66,7 +65,6 @@ impl Arrival {
         // its timeout only to reads.
         let patience = if self.port == Port::Peer { HANDSHAKE_TIMEOUT } else { Duration::MAX };
         let first = timeout(patience, first_byte(&stream)).await??;
-        self.proof.give();
         if first == TLS_BEGINS {
             timeout(HANDSHAKE_TIMEOUT, self.secure(stream)).await?
         } else {

@@ -52,10 +52,7 @@ impl Stream {
         let proof = Proof::default();
         let state = match tls.map(|tls| Arrival { from, port, tls: tls.clone(), proof: proof.clone() }) {
             Some(arrival) => State::Greeting(Box::pin(arrival.greet(stream))),
-            None => {
-                proof.give();
-                State::Plain { stream, unread: Some((from, port)) }
-            }
+            None => State::Plain { stream, unread: Some((from, port)) },
         };
         Stream { state, proof, node: None, fault: None }
     }

@@ -168,14 +168,6 @@ impl Connection for Requester {
         &self.keyspace.receipts
     }
 
-    fn has_old_nodes(&self) -> bool {
-        false
-    }
-
-    fn all_read_receipts(&self) -> bool {
-        true
-    }
-
     /// No simulated client sends `WAIT`.
     fn record_acks(&self, _: u32) {}
 }
@@ -320,10 +312,6 @@ impl Remote for Requester {
 #[rustfmt::skip]
 impl Keyspace for Requester {
     fn reach(&self) -> Reach<'_> { Reach::Remote(self) }
-    fn all_read_patches(&self) -> bool {
-        true
-    }
-
     fn is_shared(&self) -> bool { true }
     fn scan(self: Arc<Self>, _: Scan) -> Later<ScanPage> { Box::pin(async { Err(UNUSED) }) }
     fn keys(self: Arc<Self>, _: Matches) -> Later<Matches> { Box::pin(async { Err(UNUSED) }) }

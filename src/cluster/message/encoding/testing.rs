@@ -26,6 +26,9 @@ use std::time::Duration;
 /// The number of kinds of messages.
 pub const KINDS: u64 = 32;
 
+/// The number of a field that no release will use.
+const UNUSED_NUMBER: u32 = 9999;
+
 /// The body of the fuzz target. Calls [`hold`] with the input as it is, and again with a correct checksum,
 /// which a fuzzer would not find.
 ///
@@ -57,10 +60,17 @@ pub fn hold(bytes: &[u8]) -> Result<Envelope, MalformedMessage> {
 
 /// Adds a field that no release knows to an encoded message, as a later release may.
 pub fn add_unknown_field(frame: &mut Vec<u8>) {
-    const UNUSED_NUMBER: u32 = 9999;
     frame.truncate(frame.len() - CHECKSUM_LEN);
     prost::encoding::string::encode(UNUSED_NUMBER, &"from a later release".to_owned(), frame);
     seal(frame, 0);
+}
+
+/// Encodes a message of a kind that no release knows.
+pub fn unknown_message() -> Vec<u8> {
+    let mut frame = Vec::new();
+    prost::encoding::bytes::encode(UNUSED_NUMBER, &Vec::new(), &mut frame);
+    seal(&mut frame, 0);
+    frame
 }
 
 /// Generates a random cluster state from `seed`.

@@ -7,7 +7,7 @@ use super::options::Options;
 use crate::collection::{Collection, Copies, Home, Layout, PageCache, Target};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{CLAIM, Keyspace, PageChanges, PageKey};
-use crate::value::{Kind, MARK};
+use crate::value::Kind;
 use esker::Slice;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -65,13 +65,12 @@ impl Storage<'_> {
         layout.within(self.collections.options.max_pair_bytes)
     }
 
-    /// The home of a collection whose key holds `header`.
-    pub(crate) fn home(&self, key: &[u8], kind: Kind, header: &[u8]) -> Home {
+    /// The home of the collection at `key`.
+    pub(crate) fn home(&self, key: &[u8], kind: Kind) -> Home {
         let Collections { pages, no_pages, .. } = self.collections;
-        let stays_short = kind == Kind::List && !header.starts_with(MARK) && self.keyspace.has_old_nodes();
-        let mut layout = if stays_short { Layout::WHOLE } else { self.layout() };
+        let mut layout = self.layout();
         // Lists and streams change at their ends, where changes share their pages anyway.
-        layout.may_patch = !matches!(kind, Kind::List | Kind::Stream) && self.keyspace.all_read_patches();
+        layout.may_patch = !matches!(kind, Kind::List | Kind::Stream);
         Home {
             source: self.keyspace.clone(),
             cache: if self.keyspace.evicts() { no_pages.clone() } else { pages.clone() },
@@ -82,15 +81,12 @@ impl Storage<'_> {
         }
     }
 
-    /// Whether `collection` is a list that stays one value as long as it fits into a pair, as in 0.1.1. It
-    /// does if nodes of that release must read it, or if `key` is so long that a header or the key of a page
-    /// could exceed a limit.
+    /// Whether `collection` is a list that stays one value as long as it fits into a pair. It does if `key` is
+    /// so long that a header or the key of a page could exceed a limit.
     fn keeps_short(&self, key: &[u8], collection: &Collection) -> bool {
         let options = &self.collections.options;
         let is_key_long = key.len() + PAGING_BYTES > options.max_pair_bytes.min(options.max_key_bytes) / 2;
-        collection.kind == Kind::List
-            && collection.exists()
-            && (collection.home().layout.is_whole() || is_key_long)
+        collection.kind == Kind::List && collection.exists() && is_key_long
     }
 
     /// Writes the new pages of a collection, and returns its header.
@@ -205,12 +201,12 @@ mod tests {
             Arc::new(PlainKeyspace::open(&db, "default", Durability::Buffered).unwrap());
         let (collections, drafts) = (Collections::new(Options::of(&db)), Drafts::default());
         let storage = collections.of(&keyspace);
-        let mut set = Collection::new(Kind::Set, storage.home(b"a", Kind::Set, &[]));
+        let mut set = Collection::new(Kind::Set, storage.home(b"a", Kind::Set));
         (0..5000u32).for_each(|member| drop(set.main.put(&member.to_be_bytes(), &[]).unwrap()));
         let header = storage.save(b"a", set, Some(&drafts), &mut PageChanges::default()).unwrap().unwrap();
         let pages = db.len().unwrap();
         let attempt = || {
-            let mut copy = Collection::open(Kind::Set, &header, storage.home(b"a", Kind::Set, &header))?;
+            let mut copy = Collection::open(Kind::Set, &header, storage.home(b"a", Kind::Set))?;
             copy.is_copy = true;
             let mut changes = PageChanges::default();
             let header = storage.save(b"b", copy, Some(&drafts), &mut changes);

@@ -201,7 +201,7 @@ impl Workspace {
             if header.is_some_and(|header| Kind::of(header) != Some(kind)) {
                 return Err(ErrorReply::WRONG_TYPE);
             }
-            let home = Arc::new(storage.home(key, kind, header.unwrap_or_default()));
+            let home = Arc::new(storage.home(key, kind));
             self.homes.push(home.clone());
             let collection = match header {
                 Some(header) => Collection::open(kind, header, home)?,

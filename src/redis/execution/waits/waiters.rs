@@ -83,14 +83,6 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    /// Whether this client is the first in any of its queues.
-    pub(crate) fn is_first(&self) -> bool {
-        let queues = self.waiters.queues();
-        self.queues
-            .iter()
-            .any(|queue| first(&queues, *queue).is_some_and(|(ticket, _)| ticket == self.ticket))
-    }
-
     /// Waits until a key may have an element. Returns at once if the client was woken since its last wait.
     pub(crate) async fn woken(&self) {
         self.wake.notified().await;
@@ -126,7 +118,6 @@ mod tests {
         let waiters = Arc::new(Waiters::default());
         let (a, b) = (QueueId::of(0, b"a"), QueueId::of(0, b"b"));
         let [one, two, three] = [vec![a], vec![a, b], vec![a, a]].map(|queues| waiters.join(queues));
-        assert_eq!([&one, &two, &three].map(Waiter::is_first), [true, true, false]);
         waiters.wake(a);
         waiters.wake(QueueId::of(1, b"b"));
         assert_eq!([&one, &two, &three].map(is_woken), [true, false, false]);

@@ -58,9 +58,7 @@ impl Repair {
             ))?;
         }
         for node in missed {
-            print_line(format!(
-                "node {node} was not compared: it is down, not ready or read-only, or runs Esker 0.1.0"
-            ))?;
+            print_line(format!("node {node} was not compared: it is down, not ready or read-only"))?;
         }
         Ok(outcome)
     }

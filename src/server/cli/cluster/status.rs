@@ -35,7 +35,7 @@ impl Status {
     }
 }
 
-/// Says when the node has last read all its data. Nodes up to 0.1.3 do not report this.
+/// Says when the node has last read all its data.
 fn scrubbed(scrub: &Value) -> Option<String> {
     let last = match scrub["all_read_since_millis"].as_u64() {
         Some(since) => {
@@ -55,11 +55,9 @@ fn scrubbed(scrub: &Value) -> Option<String> {
 /// Returns the last lines of the output: the server's warnings, and whether it is safe to stop a node now.
 fn answer(document: &Value) -> Vec<String> {
     let mut lines: Vec<String> = texts(document, "warnings").into_iter().map(str::to_owned).collect();
-    // Nodes of 0.1.0 do not report this.
-    if let Some(safe) = document.get("safe_to_stop") {
-        let may = if safe["safe"] == true { "yes" } else { "no" };
-        lines.push(format!("may a node be taken down? {may}: {}", shown(safe, "reason")));
-    }
+    let safe = &document["safe_to_stop"];
+    let may = if safe["safe"] == true { "yes" } else { "no" };
+    lines.push(format!("may a node be taken down? {may}: {}", shown(safe, "reason")));
     lines
 }
 
@@ -116,9 +114,7 @@ fn ring(node: &Value, members: usize) -> String {
         (false, _) => "forming: the first write assigns the keys to the nodes".to_owned(),
         (true, false) => "sealed, and waits until a majority knows it".to_owned(),
         (true, true) => {
-            // Nodes of 0.1.0 do not report `fewest_copies`.
-            let fewest = node["fewest_copies"].as_u64();
-            let copies = fewest.unwrap_or_else(|| number(node, "replicas"));
+            let copies = number(node, "fewest_copies");
             format!("sealed, each key on {}", copies.min(members as u64))
         }
     };

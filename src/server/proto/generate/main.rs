@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 /// declares, and whether the server's side is wanted besides the client's.
 const SPECIFICATIONS: &[(&str, &str, &str, bool)] = &[
     ("esker.proto", "src/server/proto", "esker.v1", true),
+    ("peer.proto", "src/server/proto", "esker.peer", true),
     ("messages.proto", "src/cluster/message/encoding", "esker.messages", false),
     ("etcd.proto", "benches/cluster/load/proto", "etcdserverpb", false),
 ];

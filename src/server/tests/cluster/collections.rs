@@ -7,8 +7,8 @@ use super::process::Process;
 use super::repair::repair;
 use esker_cluster::causality::Sibling;
 use esker_cluster::store::{Offline, Record};
+use esker_redis::is_patched_page;
 use esker_redis::keyspace::is_page;
-use esker_redis::needs_0_1_3;
 use esker_test_depth::by_depth;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -50,7 +50,7 @@ pub(crate) fn has_patches(node: &Process) -> bool {
     let db = esker::Db::open_reader(node.data()).unwrap();
     let is_patched = |record: Record| {
         let value = record.set.newest().and_then(Sibling::bytes);
-        is_page(&record.key) && value.is_some_and(|value| needs_0_1_3(&record.key, value))
+        is_page(&record.key) && value.is_some_and(|value| is_patched_page(&record.key, value))
     };
     Offline::of(&db).unwrap().records("default").map(Result::unwrap).any(is_patched)
 }
@@ -174,10 +174,6 @@ fn pops_get_each_element_once_while_their_proposer_is_killed() {
     queues
         .iter()
         .for_each(|queue| drop(say(&cluster.nodes[0], &format!("RPUSH {queue} {}", elements.join(" ")))));
-    // The node looks at the releases of the others twice a second.
-    std::thread::sleep(std::time::Duration::from_millis(600));
-    cluster.nodes[0]
-        .until("know that all are new", |node| http(node, "/status").1.contains(r#""has_old_nodes":false"#));
     let popped = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         let mut clients = Vec::new();

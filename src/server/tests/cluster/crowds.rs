@@ -242,13 +242,6 @@ fn four_nodes(count: usize) -> (Cluster, Vec<String>) {
     cluster.nodes[0]
         .until("take a write", |node| node.say("SET first 1").is_ok_and(|said| said.text() == "OK"));
     cluster.heal();
-    // Until then, lists get no pages. A node looks at the releases of the others twice a second.
-    std::thread::sleep(Duration::from_millis(600));
-    for node in &mut cluster.nodes {
-        node.until("know that all are new", |node| {
-            http(node, "/status").1.contains(r#""has_old_nodes":false"#)
-        });
-    }
     let (node, id) = (&cluster.nodes[REPLICA], own_id(&cluster.nodes[WITHOUT_COPY]));
     let is_elsewhere = |tag: &String| {
         let found: serde_json::Value =

@@ -1,7 +1,7 @@
 //! 0.1.1 took any list that fits into one pair. Every command must still make such a list, in every kind of
 //! keyspace.
 
-use super::cluster::{Cluster, esker, esker_cluster, http, printed};
+use super::cluster::{Cluster, esker, esker_cluster, printed};
 use super::process::{Process, Settings};
 
 /// What 0.1.1 stored of a list with one element, besides its key and the element.
@@ -79,11 +79,9 @@ fn check_limit(limit: usize, paged: &[usize], whole: &[usize]) {
     check_kept(&single.nodes[0]);
     run_all(&single.nodes[0]);
 
-    let (backup, mut cluster) = (single.scratch.path().join("backup"), Cluster::start_with(3, &flags));
+    let (backup, cluster) = (single.scratch.path().join("backup"), Cluster::start_with(3, &flags));
     operate(&single.nodes[0], &["backup", backup.to_str().unwrap()]);
     operate(&cluster.nodes[0], &["restore", backup.to_str().unwrap()]);
-    cluster.nodes[1]
-        .until("know that all are new", |node| http(node, "/status").1.contains(r#""has_old_nodes":false"#));
     check_kept(&cluster.nodes[1]);
     run_all(&cluster.nodes[1]);
 }

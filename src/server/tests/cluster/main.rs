@@ -40,6 +40,7 @@ mod lost;
 mod names;
 mod network;
 mod other_writers;
+mod peers;
 mod pipelines;
 mod places;
 mod ports;

@@ -10,6 +10,9 @@
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
 
+/// The first of the three peer ports that the cluster of each release in `tests/golden` has recorded.
+pub(crate) const GOLDEN_PORTS: [u16; 5] = [20_521, 28_911, 29_311, 29_511, 29_811];
+
 fn next_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let begin = 20_000 + (std::process::id() % 100) as u16 * 100;
@@ -20,7 +23,8 @@ fn next_port() -> u16 {
 pub(crate) fn free_address() -> SocketAddr {
     loop {
         let address = SocketAddr::from(([127, 0, 0, 1], next_port()));
-        if TcpListener::bind(address).is_ok() {
+        let is_golden = GOLDEN_PORTS.iter().any(|first| (*first..first + 3).contains(&address.port()));
+        if !is_golden && TcpListener::bind(address).is_ok() {
             return address;
         }
     }

@@ -4,9 +4,10 @@
 use super::cluster::{Cluster, certify, esker, flags, printed, secured};
 use super::connection::{Connection, provider, trusting};
 use super::process::{Addresses, PATIENCE, Process, Settings};
+use esker_server::rpc::peer_proto::Frames;
+use esker_server::rpc::peer_proto::peer_client::PeerClient;
+use esker_server::rpc::proto::StatusRequest;
 use esker_server::rpc::proto::esker_client::EskerClient;
-use esker_server::rpc::proto::peer_client::PeerClient;
-use esker_server::rpc::proto::{Frames, StatusRequest};
 use hyper_util::rt::TokioIo;
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use rustls::pki_types::PrivateKeyDer;

@@ -2,6 +2,7 @@
 
 use crate::archive::{unpack, unpack_archive};
 use crate::node::Node;
+use crate::ports::{GOLDEN_PORTS, free_address};
 use crate::process::{Scratch, esker, without_times};
 use esker::tools::{Backups, Until};
 use esker_cluster::store::Offline;
@@ -140,6 +141,54 @@ fn has_keys_of_a_node(node: &Node) {
     assert_eq!(node.ask(&["GET", "long"]), "x".repeat(5000));
 }
 
+/// Starts the members of the cluster of format `version` in `scratch`, at the ports that they have recorded.
+fn start_cluster(scratch: &Scratch, version: usize) -> Vec<Node> {
+    let start = |number: u16| {
+        let peer = format!("127.0.0.1:{}", GOLDEN_PORTS[version - 1] + number);
+        let [resp, http] = [(); 2].map(|()| free_address().to_string());
+        Node::start_at(&scratch.path(&format!("cluster/n{}", number + 1)), &[&resp, &peer, &http], &[])
+    };
+    let nodes = Vec::from_iter((0..3).map(start));
+    for node in &nodes {
+        node.until(|status| status["ready"] == true && status["safe_to_stop"]["safe"] == true);
+    }
+    nodes
+}
+
+#[test]
+fn the_cluster_of_0_1_0_starts_and_its_third_node_gets_what_it_had_missed() {
+    let scratch = Scratch::new();
+    unpack(scratch.dir.path());
+    let nodes = start_cluster(&scratch, 1);
+    esker(&["cluster", "repair", "--at", &nodes[2].http]).text(0);
+    nodes.into_iter().for_each(Node::stop);
+    let first = std::fs::read_to_string(scratch.path("cluster/n1.tsv")).unwrap();
+    let mut expected = Vec::from_iter(first.lines());
+    expected.sort_unstable();
+    for member in ["cluster/n1", "cluster/n2", "cluster/n3"] {
+        let found = without_times(&sorted_pairs(&scratch.path(member)).join("\n"));
+        assert!(found.lines().eq(expected.iter().copied()), "{member} has {} pairs", found.lines().count());
+    }
+}
+
+#[test]
+fn the_cluster_of_the_second_release_starts_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("esker-v2.tar.zst", scratch.dir.path());
+    let nodes = start_cluster(&scratch, 2);
+    has_keys_of_a_node(&nodes[2]);
+    assert_eq!(nodes[1].ask(&["INCR", "{q}n"]), ":27");
+}
+
+#[test]
+fn the_clusters_of_later_releases_start_whole() {
+    for version in 3..=5 {
+        let scratch = Scratch::new();
+        unpack_archive(&format!("esker-v{version}.tar.zst"), scratch.dir.path());
+        has_collections(&start_cluster(&scratch, version)[2], &scratch, 0);
+    }
+}
+
 fn sorted_pairs(db: &str) -> Vec<String> {
     let mut pairs: Vec<String> = esker(&["scan", "--db", db]).text(0).lines().map(str::to_owned).collect();
     pairs.sort_unstable();
@@ -158,7 +207,6 @@ fn the_nodes_of_the_second_release_open_whole() {
         esker(&["get", "--db", &scratch.path("node"), "--keyspace", "default.3", "other"]).text(0),
         "db3\n"
     );
-    // These nodes are not started, because they would call each other's old ports.
     for member in ["cluster/n1", "cluster/n2", "cluster/n3"].map(|name| scratch.path(name)) {
         assert!(sorted_pairs(&member) == pairs, "{member}");
         esker(&["compact", "--db", &member]).text(0);
@@ -371,7 +419,6 @@ fn cluster_has_collections(scratch: &Scratch) {
     restored.stop();
     let commands = sorted_commands(&scratch.db());
     has_collections(&Node::start(&scratch.db(), &[]), scratch, 0);
-    // These nodes are not started, because they would call each other's old ports.
     for member in ["cluster/n1", "cluster/n2", "cluster/n3"].map(|name| scratch.path(name)) {
         for command in ["verify", "compact"] {
             esker(&[command, "--db", &member]).text(0);

@@ -2,6 +2,7 @@
 
 mod client;
 mod codes;
+mod later_release;
 mod leaving;
 mod members;
 #[path = "../cluster/ports.rs"]

@@ -102,7 +102,7 @@ pub(crate) async fn channel(address: &str) -> Channel {
     endpoint.connect().await.expect("it listens")
 }
 
-fn config(address: &str) -> NodeConfig {
+pub(crate) fn config(address: &str) -> NodeConfig {
     let mut config = NodeConfig::new(address);
     config.partitions = 256;
     config.gossip_interval = Duration::from_millis(100);

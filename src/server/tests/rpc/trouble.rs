@@ -5,8 +5,8 @@ use esker_cluster::NodeId;
 use esker_cluster::message::encoding::encode;
 use esker_cluster::message::{Envelope, Message};
 use esker_cluster::request::{Level, Response};
-use esker_server::rpc::proto::Frames;
-use esker_server::rpc::proto::peer_client::PeerClient;
+use esker_server::rpc::peer_proto::Frames;
+use esker_server::rpc::peer_proto::peer_client::PeerClient;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -18,7 +18,8 @@ use tonic::{Code, Status};
 async fn exchange(address: &str, frames: Vec<Vec<u8>>) -> Result<(), Status> {
     let mut client = PeerClient::new(channel(address).await);
     let frames = Frames { frames: frames.into_iter().map(Into::into).collect(), events: Vec::new() };
-    client.exchange(tonic::codegen::tokio_stream::iter([frames])).await.map(drop)
+    let response = client.exchange(tonic::codegen::tokio_stream::iter([frames])).await?;
+    response.into_inner().message().await.map(drop)
 }
 
 fn stranger(cluster: u128) -> Vec<u8> {

@@ -7,8 +7,8 @@ use crate::process::Server;
 use crate::transactions::on_both;
 use esker_cluster::causality::Sibling;
 use esker_cluster::store::{Offline, Record, is_collection_page};
+use esker_redis::is_patched_page;
 use esker_redis::keyspace::is_page;
-use esker_redis::needs_0_1_3;
 use std::io::Write as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -59,9 +59,9 @@ fn stored_pages(path: &str) -> usize {
 fn has_patches(path: &str) -> bool {
     let db = esker::Db::builder().read_only(true).open(path).unwrap();
     let is_patched = |record: Record| {
-        record.set.newest().and_then(Sibling::bytes).is_some_and(|value| needs_0_1_3(&record.key, value))
+        record.set.newest().and_then(Sibling::bytes).is_some_and(|value| is_patched_page(&record.key, value))
     };
-    db.range(..).map(Result::unwrap).any(|(key, value)| needs_0_1_3(&key, &value))
+    db.range(..).map(Result::unwrap).any(|(key, value)| is_patched_page(&key, &value))
         || Offline::of(&db).unwrap().records("default").map(Result::unwrap).any(is_patched)
 }
 

@@ -89,10 +89,8 @@ impl Members {
     /// Returns the members that could not be told, each with the reason.
     fn tell_others(&self, method: &str, path: &str, body: &[u8]) -> Result<Vec<(NodeId, String)>, Failure> {
         let failures = in_parallel(self.others.iter().collect(), |(node, remote)| {
-            match remote.bytes(method, &format!("{path}node={node}"), body).err()? {
-                Refusal { status: Some(404), .. } => Some((*node, "it runs an earlier release".to_owned())),
-                Refusal { why, .. } => Some((*node, why)),
-            }
+            let refusal = remote.bytes(method, &format!("{path}node={node}"), body).err()?;
+            Some((*node, refusal.why))
         })?;
         Ok(failures.into_iter().flatten().collect())
     }

@@ -20,16 +20,12 @@ use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::key_files::KeyFiles;
 use crate::cli::output::{finish_with, print_line, say};
 use crate::cli::progress;
-use crate::database::NEEDS_UPGRADE;
-use crate::server::{ANNOUNCED_WITHIN, ANNOUNCEMENT_POLL};
 use clap::{Args, ValueHint};
 use contents::{Contents, Part};
 use esker_redis::keyspace::is_page;
-use esker_redis::needs_0_1_3;
 use members::Members;
 use source::Source;
 use std::path::PathBuf;
-use std::time::Instant;
 use upload::Upload;
 
 /// Write a backup into a running, empty cluster of any size.
@@ -87,9 +83,6 @@ impl Restore {
         if self.dry_run {
             return count(&contents, &parts);
         }
-        if !self.is_cluster_upgraded()? && has_new_collections(&source)? {
-            return Err(format!("nothing was restored: {NEEDS_UPGRADE}").into());
-        }
         let announcement = Announcement {
             backup: format!("{:032x} at {}", contents.state.cluster, source.began_millis),
             description: Some(source.name.clone()),
@@ -120,17 +113,6 @@ impl Restore {
         say(&format!("note: this is {name}"));
         losses.iter().for_each(|loss| say(&format!("warning: {loss}")));
         Ok(())
-    }
-
-    /// Whether all members run 0.1.3 or later. Waits some seconds before it says no.
-    fn is_cluster_upgraded(&self) -> Result<bool, Failure> {
-        let began = Instant::now();
-        loop {
-            match self.login.status()?["is_upgraded"].as_bool() {
-                Some(false) if began.elapsed() < ANNOUNCED_WITHIN => std::thread::sleep(ANNOUNCEMENT_POLL),
-                said => return Ok(said == Some(true)),
-            }
-        }
     }
 
     fn restore(
@@ -169,21 +151,6 @@ pub(super) fn damaged_collections(cluster: &Description, stores: &Stores) -> Res
         contents.pairs(&part)?.try_for_each(|pair| pair.map(drop))?;
     }
     Ok(contents.damaged.get())
-}
-
-/// Whether a backup has collections that releases before 0.1.3 cannot read. Reads all of it.
-fn has_new_collections(source: &Source) -> Result<bool, Failure> {
-    let _spinner = progress::spinner("checking collections");
-    let contents = Contents::of(&source.cluster, &source.stores)?;
-    for part in contents.parts()? {
-        for pair in contents.pairs(&part)? {
-            let pair = pair?;
-            if pair.values.iter().any(|value| needs_0_1_3(&pair.key, &value.bytes)) {
-                return Ok(true);
-            }
-        }
-    }
-    Ok(false)
 }
 
 fn count(contents: &Contents, parts: &[Part]) -> RunResult {
