@@ -4,7 +4,7 @@ use super::*;
 use crate::causality::ConflictMode;
 use crate::formation::keep;
 use crate::id::Address;
-use crate::membership::{Entry, Gossip, MemberInfo, Status};
+use crate::membership::{Entry, Gossip, MemberInfo, Note, Status, Vote};
 use crate::message::{Envelope, Message, QuestionId};
 use crate::request::{Level, Operation, Request};
 use crate::ring::{Ring, RingMember};
@@ -135,6 +135,7 @@ impl Bench {
         let gossip = Gossip {
             answer: false,
             members: others,
+            note: Note { vote: Vote::Follows, ..Note::default() },
             marks: marks.iter().map(|(id, number)| (NodeId(*id), *number)).collect(),
             ..Gossip::new(CLUSTER, entry(from, 1, 10 + self.now.as_millis() as u64, status))
         };
@@ -559,7 +560,7 @@ fn to_forget_warns_of_every_quorum_that_may_have_had_the_only_copies_of_a_write(
 }
 
 #[test]
-fn several_members_are_not_forgotten_beside_one_of_an_earlier_release() {
+fn two_of_five_members_are_forgotten_together() {
     let mut bench = Bench::start(&SimEnv::new(), &state_of((1..=5).map(record).collect(), 2, 4), 1);
     for _ in 0..20 {
         bench.run_for(Duration::from_millis(500));
@@ -567,9 +568,7 @@ fn several_members_are_not_forgotten_beside_one_of_an_earlier_release() {
             bench.receive_gossip(member, Status { ready: true, ..current() }, &[], Vec::new());
         }
     }
-    let refusal = bench.node.forget(&[NodeId(4), NodeId(5)], true).unwrap_err();
-    assert!(refusal.contains(&address(2)) && refusal.contains("upgrade it"), "{refusal}");
-    assert_eq!(bench.node.forget(&[NodeId(4)], false), Ok(()));
+    assert_eq!(bench.node.forget(&[NodeId(4), NodeId(5)], true), Ok(()));
 }
 
 #[test]

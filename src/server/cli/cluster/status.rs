@@ -158,7 +158,7 @@ mod tests {
             })
         };
         let node = json!({
-            "id": "01", "cluster": "c0", "epoch": 4, "sealed": true, "open": true, "replicas": 3,
+            "id": "01", "cluster": "c0", "epoch": 4, "sealed": true, "open": true, "fewest_copies": 3,
             "members": [member("01", "alive", 0), member("02", "down", 17)],
             "deletes": { "oldest_millis": 60_000, "wait_for": "02" },
         });
