@@ -10,8 +10,21 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// A token with this many writes accepts no new keys. Its text is then 3 KiB long.
 const FULL: usize = 64;
 
-/// The size limit of a token. It is generous, because the clocks in a full token can still grow.
+/// The keys of a full token still gain a write for each further coordinator. From this many writes on, their
+/// requests use a quorum, so that the token can let go of them.
+const CROWDED: usize = 96;
+
+/// A token never grows beyond this many writes.
+const MOST: usize = 128;
+
+/// By default, gRPC clients refuse an answer whose headers have 8 KiB.
+const _: () = assert!((2 + 3 * MOST) * DIGITS <= 7 << 10);
+
+/// The longest text that is read. Earlier releases gave out tokens of this size.
 const MAX_TEXT: usize = 256 << 10;
+
+/// In the text, this actor stands for a key whose writes were too many. No write has it.
+const TOO_MANY: u64 = 0;
 
 /// The number of hexadecimal digits per number in a token's text.
 const DIGITS: usize = 16;
@@ -20,7 +33,8 @@ const DIGITS: usize = 16;
 /// at any level.
 ///
 /// The token names the writes of about 64 keys, and forgets a write once all replicas have it, after some
-/// minutes. Further keys are read and written at QUORUM. Linearizable keyspaces need no token.
+/// minutes. Further keys are read and written at QUORUM, so the text stays below 7 KiB. Linearizable
+/// keyspaces need no token.
 ///
 /// Its text consists of hexadecimal numbers of 16 digits: a checksum, `quorum_until`, and for each write a
 /// hash of its key, its actor and its counter. The text of a new token is `0`.
@@ -37,13 +51,17 @@ pub struct SessionToken {
     /// The highest counter among the writes that did not fit into `seen`, or 0. A quorum has these writes.
     /// New keys use a quorum until this counter is settled.
     quorum_until: u64,
+    /// The keys whose writes did not fit into `seen`, although no quorum is known to have them. Each is read
+    /// and written at ALL until this counter is settled.
+    all_until: BTreeMap<u64, u64>,
 }
 
 /// A token whose request is under way.
 #[derive(Debug)]
 pub struct PendingToken {
     token: SessionToken,
-    key: Option<u64>,
+    /// The hash of the request's key, and its level. `None` if the request does not use the token.
+    asked: Option<(u64, Level)>,
 }
 
 impl SessionToken {
@@ -54,7 +72,9 @@ impl SessionToken {
             return self.unused();
         };
         let key = xxh3_64_with_seed(key, request.keyspace.0.into());
-        if !self.has_room_for(key) {
+        if self.all_until.contains_key(&key) {
+            request.level = Level::All;
+        } else if !self.has_room_for(key) || self.len() >= CROWDED {
             request.level = with_majority(request.level);
         }
         // Reads do not ask fallbacks, so each write must reach a replica.
@@ -73,43 +93,70 @@ impl SessionToken {
             }
             _ => {}
         }
-        PendingToken { token: self, key: Some(key) }
+        PendingToken { token: self, asked: Some((key, request.level)) }
     }
 
     /// Passes the token through unchanged, for a request that does not use it.
     pub fn unused(self) -> PendingToken {
-        PendingToken { token: self, key: None }
+        PendingToken { token: self, asked: None }
     }
 
     /// Whether the token can record the writes of this key. After an overflow it accepts no new key, because
     /// the session may already have used that key without recording it.
     fn has_room_for(&self, key: u64) -> bool {
-        let writes = || self.seen.values().map(VectorClock::len).sum::<usize>();
-        self.seen.contains_key(&key) || self.quorum_until == 0 && writes() < FULL
+        self.seen.contains_key(&key) || self.quorum_until == 0 && self.len() < FULL
+    }
+
+    /// The number of writes in the text.
+    fn len(&self) -> usize {
+        self.seen.values().map(VectorClock::len).sum::<usize>() + self.all_until.len()
+    }
+
+    /// Records the writes of `key` that a request at `level` has returned.
+    fn record(&mut self, key: u64, clock: &VectorClock, level: Level) {
+        if self.all_until.contains_key(&key) {
+            // Every replica has them.
+            return;
+        }
+        if !self.has_room_for(key) {
+            self.quorum_until = self.quorum_until.max(clock.max_counter());
+            return;
+        }
+        let mut seen = self.seen.remove(&key).unwrap_or_default();
+        let is_at_quorum = level == with_majority(level) && clock.covers_all(&seen);
+        seen.join(clock);
+        seen.drop_up_to(clock.watermark());
+        if self.len() + seen.len() <= MOST {
+            self.seen.insert(key, seen);
+        } else if is_at_quorum {
+            self.quorum_until = self.quorum_until.max(seen.max_counter());
+        } else {
+            self.all_until.insert(key, seen.max_counter());
+        }
+    }
+
+    /// Forgets the writes up to the counter `settled`, which all replicas have.
+    fn forget_settled(&mut self, settled: u64) {
+        self.seen.retain(|_, clock| {
+            clock.drop_up_to(settled);
+            !clock.is_empty()
+        });
+        self.all_until.retain(|_, until| *until > settled);
+        if self.quorum_until <= settled {
+            self.quorum_until = 0;
+        }
     }
 }
 
 impl PendingToken {
     /// The token for the client's next request.
     pub fn after(self, response: &Response) -> SessionToken {
-        let PendingToken { mut token, key } = self;
-        let (Some(key), Response::Found { context, .. } | Response::Written { context, .. }) =
-            (key, response)
-        else {
-            return token;
-        };
-        let (clock, settled) = (context.clock(), context.clock().watermark());
-        if token.has_room_for(key) {
-            token.seen.entry(key).or_default().join(clock)
-        } else {
-            token.quorum_until = token.quorum_until.max(clock.max_counter())
-        }
-        token.seen.retain(|_, clock| {
-            clock.drop_up_to(settled);
-            !clock.is_empty()
-        });
-        if token.quorum_until <= settled {
-            token.quorum_until = 0;
+        let PendingToken { mut token, asked } = self;
+        if let Some((key, level)) = asked
+            && let Response::Found { context, .. } | Response::Written { context, .. } = response
+        {
+            token.record(key, context.clock(), level);
+            token.forget_settled(context.clock().watermark());
         }
         token
     }
@@ -137,6 +184,7 @@ impl fmt::Display for SessionToken {
         for (key, clock) in &self.seen {
             numbers.extend(clock.entries().iter().flat_map(|dot| [*key, dot.actor.0, dot.counter]));
         }
+        numbers.extend(self.all_until.iter().flat_map(|(key, until)| [*key, TOO_MANY, *until]));
         [checksum(&numbers)].iter().chain(&numbers).try_for_each(|number| write!(f, "{number:0DIGITS$x}"))
     }
 }
@@ -163,7 +211,11 @@ impl FromStr for SessionToken {
         }
         let mut token = SessionToken { quorum_until: *quorum_until, ..SessionToken::default() };
         for &[key, actor, counter] in writes.as_chunks().0 {
-            token.seen.entry(key).or_default().insert(Dot { actor: Actor(actor), counter });
+            if actor == TOO_MANY {
+                token.all_until.insert(key, counter);
+            } else {
+                token.seen.entry(key).or_default().insert(Dot { actor: Actor(actor), counter });
+            }
         }
         Ok(token)
     }
@@ -179,6 +231,14 @@ mod tests {
     /// Simulates a read of `key` at ONE that finds the write `counter`. Returns the level that the session
     /// used, and the minimum counter that the read demanded.
     fn read(token: &mut SessionToken, key: u64, counter: u64, watermark: u64) -> (Level, u64) {
+        let mut clock = VectorClock::from_iter([Dot { actor: Actor(7), counter }]);
+        clock.raise_watermark(watermark);
+        let (level, demanded) = read_clock(token, key, clock);
+        (level, demanded.max_counter())
+    }
+
+    /// Like [`read`], for a read that finds all writes of `clock`.
+    fn read_clock(token: &mut SessionToken, key: u64, clock: VectorClock) -> (Level, VectorClock) {
         let operation = Operation::Get { key: Slice::copy_from(&key.to_le_bytes()), context: None };
         let (durability, timeout) = (Durability::Synced, Duration::from_secs(1));
         let mut request = Request {
@@ -190,11 +250,40 @@ mod tests {
             timeout,
         };
         let pending = token.to_string().parse::<SessionToken>().unwrap().apply(&mut request);
-        let mut clock = VectorClock::from_iter([Dot { actor: Actor(7), counter }]);
-        clock.raise_watermark(watermark);
         *token = pending.after(&Response::Found { versions: Vec::new(), context: clock.into(), replied: 1 });
         let Operation::Get { context, .. } = request.operation else { unreachable!() };
-        (request.level, context.map_or(0, |context| context.clock().max_counter()))
+        (request.level, context.unwrap_or_default().clock().clone())
+    }
+
+    /// A clock with one write of each of so many coordinators.
+    fn clock_of(coordinators: u64) -> VectorClock {
+        (1..=coordinators).map(|actor| Dot { actor: Actor(actor), counter: 100 }).collect()
+    }
+
+    #[test]
+    fn keys_that_gain_coordinators_leave_the_token_only_through_a_quorum() {
+        let mut token = SessionToken::default();
+        let mut last_levels = [Level::One; FULL];
+        for coordinators in 1..=5 {
+            for (key, last_level) in (0..).zip(&mut last_levels) {
+                let (level, demanded) = read_clock(&mut token, key, clock_of(coordinators));
+                let is_recorded = demanded == clock_of(coordinators - 1);
+                assert!(is_recorded || (*last_level, level) == (Level::Quorum, Level::Quorum), "key {key}");
+                assert!(level != Level::All && token.to_string().len() < 7 << 10);
+                *last_level = level;
+            }
+        }
+    }
+
+    #[test]
+    fn a_key_with_too_many_writes_for_the_token_is_read_from_all_replicas() {
+        let mut token = SessionToken::default();
+        assert_eq!(read_clock(&mut token, 1, clock_of(255)).0, Level::One);
+        assert!(token.to_string().len() < 100);
+        assert_eq!(read(&mut token, 2, 50, 0), (Level::One, 0));
+        assert_eq!(read(&mut token, 1, 100, 99), (Level::All, 0));
+        assert_eq!(read(&mut token, 1, 100, 100), (Level::All, 0));
+        assert_eq!(token.to_string(), "0");
     }
 
     #[test]

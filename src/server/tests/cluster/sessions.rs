@@ -24,3 +24,25 @@ fn a_replica_that_missed_a_write_does_not_answer_its_session() {
     });
     assert!(cluster.nodes[1].say("EK.GET key SESSION 12").unwrap().text().contains("no session token"));
 }
+
+/// By default, gRPC clients refuse an answer whose headers have 8 KiB.
+#[test]
+fn a_token_stays_short_through_any_number_of_coordinators() {
+    let mut cluster = Cluster::start(3);
+    assert_eq!(cluster.nodes[0].say("SET begin 1").unwrap().text(), "OK");
+    cluster.heal();
+    let mut token = "0".to_owned();
+    for (round, node) in cluster.nodes.iter().enumerate() {
+        let mut connection = node.connect().unwrap();
+        for key in 0..64 {
+            let answer = connection.say(&format!("EK.SET key{key} {round} SESSION {token}")).unwrap().text();
+            token = answer.split(' ').next().unwrap().to_owned();
+            assert!(token.len() < 7 << 10, "round {round}, key {key}: {} bytes", token.len());
+        }
+    }
+    let mut connection = cluster.nodes[0].connect().unwrap();
+    for key in 0..64 {
+        let answer = connection.say(&format!("EK.GET key{key} LEVEL ONE SESSION {token}")).unwrap().text();
+        assert_eq!(answer.split(' ').skip(2).collect::<Vec<_>>(), ["2"], "key {key}");
+    }
+}
