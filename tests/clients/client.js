@@ -33,7 +33,13 @@ async function main() {
   assert.equal(await r.exists(key("a")), 0);
   // Keys with one tag lie in one slot, as the cluster client wants it.
   const names = [...Array(100).keys()].map((n) => `{${key("tag")}}${n}`);
-  assert.equal(await r.mset(...names.flatMap((name) => [name, name])), "OK");
+  const setAll = r.mset(...names.flatMap((name) => [name, name]));
+  if (kind === "one") {
+    assert.equal(await setAll, "OK");
+  } else {
+    await assert.rejects(setAll, /MSET/);
+    await Promise.all(names.map((name) => r.set(name, name)));
+  }
   assert.deepEqual(await r.mget(...names), names);
   const nodes = client === "cluster" ? r.nodes("master") : [r];
   assert.ok(nodes.length >= 1);

@@ -9,7 +9,7 @@ use super::storage::{Purpose, Workspace, sorted};
 use super::transact::transact;
 use crate::args::Args;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{Put, Reach, Transaction};
+use crate::keyspace::{Put, Reach, Transaction, hash_tag};
 use crate::reply::Reply;
 use crate::value::{Change, Kind, StoredValue};
 use std::borrow::Cow;
@@ -24,6 +24,15 @@ type Update<'u> = &'u mut dyn FnMut(&mut CommandContext<'_>, &mut dyn Transactio
 /// What a key of a workspace holds, as far as `command` needs to know.
 fn held<'w>(workspace: &'w mut Workspace, command: &Command, key: &[u8]) -> Option<&'w StoredValue> {
     if command.has(Flag::IgnoresContent) { workspace.peek(key) } else { workspace.encoded(key) }
+}
+
+/// Whether `puts` write several keys, all with the same hash tag. Redis Cluster does that atomically.
+fn are_of_one_tag(puts: &[Put<'_>]) -> bool {
+    let [first, others @ ..] = puts else { return false };
+    if others.iter().all(|put| put.key == first.key) {
+        return false;
+    }
+    hash_tag(first.key).is_some_and(|tag| others.iter().all(|put| hash_tag(put.key) == Some(tag)))
 }
 
 impl CommandContext<'_> {
@@ -92,8 +101,16 @@ impl CommandContext<'_> {
     }
 
     /// Sets keys to strings without reading the old values, atomically if the keyspace can, and replies OK.
+    /// If it cannot, refuses several keys of one hash tag.
     pub(crate) fn put(&mut self, puts: &[Put<'_>]) -> CommandResult {
         puts.iter().try_for_each(|put| self.redis.options.check_string(put.key, put.value))?;
+        if are_of_one_tag(puts) && !self.is_in_transaction() {
+            self.host.note_atomic(self.session.database);
+            if let Some(preparation) = self.keyspace.preparation() {
+                return Ok(self.after(preparation));
+            }
+            self.keyspace.check_atomic(self.command.name, "set the keys of one hash tag one by one")?;
+        }
         puts.iter().for_each(|put| self.notify_string(put.key, false, put.expires_at));
         let keys = || puts.iter().map(|put| put.key);
         match self.keyspace.reach() {

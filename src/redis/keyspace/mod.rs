@@ -8,6 +8,7 @@
 
 mod cursors;
 mod glob;
+mod hash_tag;
 mod locks;
 mod pages;
 mod reach;
@@ -18,6 +19,7 @@ mod transaction;
 pub use cursors::{ScanPosition, cursor_bits, first_token};
 pub(crate) use cursors::{ScanPositions, hash, hash_bits};
 pub use glob::Glob;
+pub use hash_tag::hash_tag;
 pub(crate) use locks::{KeyLocks, StripeGuards, Stripes};
 pub(crate) use pages::{CLAIM, PULSE, PageKey};
 pub use pages::{

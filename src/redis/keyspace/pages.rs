@@ -3,6 +3,7 @@
 //! A page is an ordinary pair in the keyspace of its collection. So replication, anti-entropy, moves, backups
 //! and adoption carry pages without knowing of them. Only scans and counts of keys leave them out.
 
+use super::hash_tag::hash_tag;
 use crate::error_reply::ErrorReply;
 use esker::Slice;
 
@@ -45,10 +46,7 @@ impl PageKey<'_> {
     /// the slot and the replicas of their collection. But they are a group of their own, whose consensus does
     /// not delay the collection's.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let behind = memchr::memchr(b'{', self.owner).map(|open| &self.owner[open + 1..]);
-        let tag = behind.and_then(|behind| Some(&behind[..memchr::memchr(b'}', behind)?]));
-        let (tag, rest) =
-            tag.filter(|tag| !tag.is_empty()).map_or((self.owner, &[][..]), |tag| (tag, self.owner));
+        let (tag, rest) = hash_tag(self.owner).map_or((self.owner, &[][..]), |tag| (tag, self.owner));
         let (tree, page, len) =
             (self.tree.to_be_bytes(), self.page.to_be_bytes(), (tag.len() as u16).to_be_bytes());
         [PAGE_PREFIX, tag, b"}", rest, &tree, &page, &len].concat()

@@ -10,8 +10,8 @@
 //!                      └── slot 0       └───── slot 1
 //! ```
 //! Invariants:
-//! - No two requests have the same key. So a command sees what earlier commands of its connection wrote.
-//!   Requests for different keys may take effect in any order.
+//! - No two commands have the same key or the same hash tag. So such commands take effect in their order, as
+//!   in Redis Cluster. Other requests may take effect in any order.
 //! - Any other command that reads or writes keys waits until all of these requests are answered. Commands
 //!   without keys (PING, SELECT) run at once, and their replies keep their place.
 //!
@@ -20,7 +20,7 @@
 
 use crate::node::{NodeHandle, ResponseSink};
 use esker_cluster::request::{Operation, Rejection, Request, Response};
-use esker_redis::keyspace::{Outbox, Sent};
+use esker_redis::keyspace::{Outbox, Sent, hash_tag};
 use esker_redis::{ErrorReply, Reply};
 use esker_replicated::responses::STOPPING;
 use std::any::Any;
@@ -96,9 +96,9 @@ pub(crate) struct NodeRequests {
     requests: Vec<Request>,
     /// The follow-up of each request that has one, by index in `requests`.
     follow_ups: HashMap<usize, FollowUp>,
-    /// Hashes of the keys in `requests`. If two keys have the same hash, the second one waits. That is
-    /// slower, but not wrong.
-    key_hashes: HashSet<u64>,
+    /// The [`tag_hash`] of each of the `requests`. If two tags have the same hash, the second one waits. That
+    /// is slower, but not wrong.
+    tag_hashes: HashSet<u64>,
     slots: VecDeque<ReplySlot>,
     /// The output with the replies inserted, up to the first reply that is missing.
     merged: Vec<u8>,
@@ -150,13 +150,13 @@ impl NodeRequests {
             return Sent::Alone(Box::pin(in_batches(node.clone(), requests, resp3, write)));
         }
         let all = NodeRequests::of(all);
-        let hashes: Vec<u64> = requests.iter().filter_map(|(request, _)| key_hash(request)).collect();
+        let hashes: Vec<u64> = requests.iter().filter_map(|(request, _)| tag_hash(request)).collect();
         if all.requests.len() + requests.len() > MAX_PIPELINE_REQUESTS
-            || hashes.iter().any(|hash| all.key_hashes.contains(hash))
+            || hashes.iter().any(|hash| all.tag_hashes.contains(hash))
         {
             return Sent::NotYet;
         }
-        all.key_hashes.extend(hashes);
+        all.tag_hashes.extend(hashes);
         all.node.get_or_insert_with(|| node.clone());
         let writer = ReplyWriter::Many { count: requests.len(), write };
         for (request, follow_up) in requests {
@@ -167,11 +167,11 @@ impl NodeRequests {
         Sent::Together
     }
 
-    /// Reserves the key of a request. Returns `false` if an earlier request has the key, or there are too
+    /// Reserves the hash tag of a request. Returns `false` if an earlier request has the tag, or there are too
     /// many requests.
     fn reserve(&mut self, request: &Request) -> bool {
         self.requests.len() < MAX_PIPELINE_REQUESTS
-            && key_hash(request).is_some_and(|hash| self.key_hashes.insert(hash))
+            && tag_hash(request).is_some_and(|hash| self.tag_hashes.insert(hash))
     }
 
     /// Leaves out the reply to the command added last: the client asked for none.
@@ -185,7 +185,7 @@ impl NodeRequests {
     pub(crate) fn send(&mut self) -> Option<Arc<NodeResponses>> {
         let node = self.node.take()?;
         let requests = std::mem::take(&mut self.requests);
-        self.key_hashes.clear();
+        self.tag_hashes.clear();
         Some(NodeResponses::request(&node, requests, std::mem::take(&mut self.follow_ups)))
     }
 
@@ -269,10 +269,11 @@ async fn in_batches(
     write(responses, &mut Reply::new(&mut reply, resp3)).map(|()| reply)
 }
 
-/// A hash of the keyspace and the key. `None` if the request is not for one key.
-fn key_hash(request: &Request) -> Option<u64> {
+/// A hash of the keyspace and of the key's hash tag, or of the whole key if it has none. `None` if the request
+/// is not for one key.
+fn tag_hash(request: &Request) -> Option<u64> {
     let (Operation::Get { key, .. } | Operation::Write { key, .. }) = &request.operation else { return None };
-    Some(xxh3_64_with_seed(key, request.keyspace.0.into()))
+    Some(xxh3_64_with_seed(hash_tag(key).unwrap_or(key), request.keyspace.0.into()))
 }
 
 struct State {
@@ -542,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn two_requests_for_one_key_are_not_sent_together() {
+    fn two_requests_for_one_key_or_tag_are_not_sent_together() {
         let request = |keyspace, key: &str| Request {
             keyspace: KeyspaceId(keyspace),
             operation: Operation::Get { key: Slice::from(key), context: None },
@@ -555,5 +556,7 @@ mod tests {
         assert!(requests.reserve(&request(1, "a")));
         assert!(!requests.reserve(&request(1, "a")));
         assert!(requests.reserve(&request(1, "b")) && requests.reserve(&request(2, "a")));
+        assert!(requests.reserve(&request(1, "{c}1")) && requests.reserve(&request(1, "{d}1")));
+        assert!(!requests.reserve(&request(1, "2{c}")));
     }
 }

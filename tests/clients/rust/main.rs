@@ -54,7 +54,13 @@ fn check<C: ConnectionLike + Commands>(
     assert!(!c.exists::<_, bool>(key("a"))?);
     let names: Vec<String> = (0..100).map(|n| format!("{{{}}}{n}", key("tag"))).collect();
     let pairs: Vec<(&String, &String)> = names.iter().map(|name| (name, name)).collect();
-    let () = c.mset(&pairs)?;
+    if kind == "one" {
+        let () = c.mset(&pairs)?;
+    } else {
+        let refused = c.mset::<_, _, ()>(&pairs).expect_err("MSET within one tag is refused");
+        assert!(refused.to_string().contains("MSET"), "{refused}");
+        pairs.iter().try_for_each(|(name, value)| c.set::<_, _, ()>(name, value))?;
+    }
     assert_eq!(c.mget::<_, Vec<String>>(&names)?, names);
     let got = pipelined(c, &names)?;
     assert_eq!(got, (0..100).collect::<Vec<_>>());

@@ -1,6 +1,6 @@
 //! Commands, transactions and scripts on a linearizable keyspace with three nodes.
 
-use super::cluster::{Cluster, esker_cluster, info};
+use super::cluster::{Cluster, esker_cluster, info, printed};
 use super::connection::Connection;
 use super::process::{Addresses, Process, Settings};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,6 +26,7 @@ const DIALOGUE: &str = "
     1 GETDEL lock -> bob
     2 DEL lock -> 0
     0 MSETNX {a}x 1 {a}y 2 -> 1
+    2 MSET {a}x 1 {a}y 2 -> OK
     1 RENAME {a}y {a}z -> OK
     2 MGET {a}x {a}y {a}z -> 1  2
     2 RENAME {a}x other -> CROSSSLOT...
@@ -59,6 +60,12 @@ fn a_keyspace_becomes_linearizable_and_takes_atomic_commands() {
     assert_eq!(clients[0].say("SET before 41").unwrap().text(), "OK");
     cluster.heal();
     assert!(clients[0].say("INCR before").unwrap().text().contains("--conflicts linearizable"));
+    assert!(clients[0].say("MSET {a}x 1 {a}y 2").unwrap().text().contains("--conflicts linearizable"));
+    assert_eq!(clients[0].say("EXISTS {a}x {a}y").unwrap().text(), "0");
+    for promises_nothing in ["MSET {b}x 1 {b}x 2", "MSET {b}x 1 {c}x 2"] {
+        assert_eq!(clients[0].say(promises_nothing).unwrap().text(), "OK");
+    }
+    assert_eq!(clients[0].say("DEL {b}x {c}x").unwrap().text(), "2");
     let http = cluster.nodes[1].settings.addresses.http;
     let changed = esker_cluster(http, &["keyspace", "default", "--conflicts", "linearizable"]);
     assert!(changed.status.success(), "{changed:?}");
@@ -96,6 +103,14 @@ fn a_keyspace_becomes_linearizable_and_takes_atomic_commands() {
         let answer = clients[0].say(command).unwrap().text();
         assert!(answer.starts_with("CLUSTERDOWN") && answer.contains("majority"), "{command}: {answer}");
     }
+}
+
+#[test]
+fn a_single_node_takes_an_mset_of_one_tag_and_warns_before_a_join() {
+    let cluster = Cluster::start(1);
+    assert_eq!(cluster.nodes[0].say("MSET {a}x 1 {a}y 2").unwrap().text(), "OK");
+    let plan = printed(&esker_cluster(cluster.nodes[0].settings.addresses.http, &["join", "--dry-run"]));
+    assert!(plan.contains("in `default`, and a second node stops them"), "{plan}");
 }
 
 /// The script runs for longer than the writer waits for a proposer, so the writer does not respect its turn.

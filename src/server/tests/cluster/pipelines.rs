@@ -119,3 +119,26 @@ fn ready_replies_do_not_wait_for_slow_ones() {
     std::thread::sleep(Duration::from_millis(100));
     assert_eq!(cluster.nodes[1].say("SET d 4").unwrap(), Answer::Word("OK".to_owned()));
 }
+
+/// The first write waits for a suspended node. The commands behind it need only the node of their client.
+#[test]
+fn commands_with_one_hash_tag_keep_their_order() {
+    let mut cluster = Cluster::start_with(2, &["--level=ONE", "--request-timeout=60s"]);
+    assert_eq!(cluster.nodes[0].say("SET begin 1").unwrap().text(), "OK");
+    cluster.heal();
+    let mut connection = cluster.nodes[0].connect().unwrap();
+    let mut bytes = request(&[b"EK.SET", b"{order}:items", b"3", b"LEVEL", b"ALL"]);
+    bytes.extend(request(&[b"SET", b"other", b"1"]));
+    bytes.extend(request(&[b"SET", b"{order}:state", b"complete"]));
+    cluster.nodes[1].signal("STOP");
+    connection.send(&bytes).unwrap();
+    cluster.nodes[0]
+        .until("take the key without the tag", |node| node.say("GET other").unwrap().text() == "1");
+    let early = cluster.nodes[0].say("GET {order}:state").unwrap();
+    cluster.nodes[1].signal("CONT");
+    assert_eq!(early, Answer::Nothing);
+    for _ in 0..3 {
+        assert!(!matches!(connection.answer().unwrap(), Answer::Error(_)));
+    }
+    assert_eq!(connection.say("GET {order}:state").unwrap().text(), "complete");
+}
