@@ -80,6 +80,8 @@ pub enum Protection {
     Marks,
     /// A write without a context replaces everything that the coordinating replica has of the key.
     LocalContext,
+    /// A write without a context also replaces what the other replicas report.
+    Reports,
     /// The context that a write returns does not cover siblings that the client has not seen.
     SeenContexts,
     /// An unreadable record is replaced by the joined records of enough other replicas.

@@ -162,13 +162,13 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/anti_entropy", "given_up inquiries transfers verification < comparison"),
     (
         "src/cluster/causality",
-        "dot hybrid_clock < period sibling vector_clock < context shift < sibling_set < rewrite",
+        "dot hybrid_clock < period sibling vector_clock < context shift < sibling_set < overwrite rewrite",
     ),
     ("src/cluster/clocks", "time_of_day write_time"),
     ("src/cluster/consensus", "ballot < group promises tally"),
     (
         "src/cluster/coordinator",
-        "client_latency latency slow_nodes task_id < proposer < task < catch_up coverage forward heal read < clear linearizable scan \
+        "client_latency latency reports slow_nodes task_id < proposer < task < catch_up coverage forward heal read < clear linearizable scan \
          write",
     ),
     ("src/cluster/coordinator/linearizable", "round < early proposal read"),
@@ -238,7 +238,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/redis/execution/waits", "reservations waiters < blocking"),
     ("src/redis/scripts/json", "settings < reader < library"),
     ("src/redis/value", "list stored < change kind < receipts"),
-    ("src/redis/keyspace", "cursors glob pages threads < locks scan transaction < reach"),
+    ("src/redis/keyspace", "hash_tag < cursors glob pages threads < locks scan transaction < reach"),
     ("src/redis/plain", "scan watch < keyspace"),
     (
         "src/redis/commands",

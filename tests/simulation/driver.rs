@@ -10,7 +10,7 @@ use crate::machine::{Machine, Pending};
 use crate::trace::short;
 use crate::world::{ScheduledEvent, World};
 use esker::Durability;
-use esker_cluster::causality::{Context, VectorClock};
+use esker_cluster::causality::{Context, Purpose, VectorClock};
 use esker_cluster::formation::{kept, kept_decisions};
 use esker_cluster::message::Envelope;
 use esker_cluster::message::encoding::{decode, encode};
@@ -300,6 +300,10 @@ impl World {
                     );
                     return None;
                 };
+                let reported = subject.reported().cloned();
+                if reported.is_some() {
+                    self.history.second_rounds.extend(self.writers(&subject));
+                }
                 let dot =
                     known.siblings.iter().map(|(dot, _)| *dot).find(|dot| !before.clock.covers(*dot))?;
                 let clock = known.clock.clone();
@@ -320,6 +324,7 @@ impl World {
                     expires,
                     before,
                     after: known,
+                    reported,
                 });
                 subject.own.then_some(((key, clock), subject.synced))
             }
@@ -344,6 +349,7 @@ impl World {
         // A delete has no value to identify it. The version may come from any delete with the same context
         // that may still take effect.
         let same = |context: &Option<Context>| match (&subject.seen, context) {
+            _ if subject.reported().is_some() => context.is_none(),
             (Some(seen), Some(context)) => seen == context,
             (None, None) => true,
             (Some(seen), None) => seen.is_empty(),
@@ -353,7 +359,8 @@ impl World {
         let fitting: Vec<_> = all.into_iter().filter(|write| same(&write.context)).collect();
         let open: Vec<OpId> = fitting
             .iter()
-            .filter(|write| matches!(write.outcome, Outcome::Unknown(_)) && !minted(write.id))
+            .filter(|write| matches!(write.outcome, Outcome::Unknown(_)))
+            .filter(|write| subject.reported().is_some() || !minted(write.id))
             .map(|write| write.id)
             .collect();
         if open.is_empty() { fitting.iter().map(|write| write.id).collect() } else { open }
@@ -439,6 +446,11 @@ struct Subject {
 }
 
 impl Subject {
+    /// The context of a second round. The clients themselves send no rewrites.
+    fn reported(&self) -> Option<&Context> {
+        self.seen.as_ref().filter(|seen| seen.purpose() == Purpose::Rewrite)
+    }
+
     /// What the store knows of the key: in its own record, or in its copy for an absent replica.
     fn before(&self, store: &Store) -> Option<Known> {
         // A disk may fail this read but not the operation itself.

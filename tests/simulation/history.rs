@@ -4,7 +4,7 @@
 use esker_cluster::ClusterState;
 use esker_cluster::causality::{ConflictMode, Context, Dot, SiblingSet, VectorClock};
 use esker_cluster::request::Level;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
@@ -169,6 +169,15 @@ pub(crate) struct CreatedVersion {
     /// What the store knew of the key before and after.
     pub(crate) before: Known,
     pub(crate) after: Known,
+    /// For the second version of a write without a context: the first, and what the replicas reported.
+    pub(crate) reported: Option<Context>,
+}
+
+impl CreatedVersion {
+    /// The context with which the store took `write`.
+    pub(crate) fn context_of<'a>(&'a self, write: &'a Write) -> Option<&'a Context> {
+        self.reported.as_ref().or(write.context.as_ref())
+    }
 }
 
 /// A state of a key that a store reported as durable.
@@ -250,6 +259,8 @@ pub(crate) struct History {
     /// Whether a node told the operator that acknowledged writes may be lost, and the operator accepted that.
     pub(crate) was_warned: bool,
     pub(crate) created_versions: Vec<CreatedVersion>,
+    /// The writes that may have taken a second round.
+    pub(crate) second_rounds: BTreeSet<OpId>,
     pub(crate) durable: Vec<Durable>,
     pub(crate) lost: Vec<Lost>,
     /// The keys that a machine stored when its table rotted. A join may have moved them away since.
@@ -282,9 +293,11 @@ impl History {
     /// context, its store had `dot`.
     pub(crate) fn replaces(&self, created: &CreatedVersion, dot: Dot) -> bool {
         created.dot != dot
-            && created.writes.iter().filter_map(|id| self.writes.get(id)).any(|write| match &write.context {
-                Some(context) => context.covers(dot),
-                None => created.before.holds(dot),
+            && created.writes.iter().filter_map(|id| self.writes.get(id)).any(|write| {
+                match created.context_of(write) {
+                    Some(context) => context.covers(dot),
+                    None => created.before.holds(dot),
+                }
             })
     }
 

@@ -28,6 +28,7 @@ mod moved_cluster;
 mod network;
 mod operators;
 mod outage;
+mod overwrites;
 mod plan;
 mod random;
 mod recovery;

@@ -49,12 +49,26 @@ impl ContextKey {
 pub struct Context {
     clock: VectorClock,
     exceptions: Vec<Dot>,
+    purpose: Purpose,
+}
+
+/// What a write does with its [`Context`]. Nodes set this; it is no part of the bytes that clients get.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// It replaces what the context covers, and in causal mode nothing else.
+    #[default]
+    Update,
+    /// It brings no new value, and gives way to each write that has replaced what the context covers. Not for
+    /// linearizable keyspaces.
+    Rewrite,
+    /// It replaces as much as a write without a context, and also what the context covers.
+    Overwrite,
 }
 
 impl From<VectorClock> for Context {
     /// A context without exceptions: the client has seen everything that the clock covers.
     fn from(clock: VectorClock) -> Context {
-        Context { clock, exceptions: Vec::new() }
+        Context { clock, exceptions: Vec::new(), purpose: Purpose::Update }
     }
 }
 
@@ -85,7 +99,18 @@ impl Context {
         // The encoding stores an exception's actor as an index into the clock's entries, so the actor needs
         // an entry. It may have none if only the watermark covers the exception.
         exceptions.iter().for_each(|&dot| clock.insert(dot));
-        Context { clock, exceptions }
+        Context { clock, exceptions, purpose: Purpose::Update }
+    }
+
+    /// Returns this context for a write with another purpose.
+    #[must_use]
+    pub fn with_purpose(self, purpose: Purpose) -> Context {
+        Context { purpose, ..self }
+    }
+
+    /// What a write does with this context.
+    pub fn purpose(&self) -> Purpose {
+        self.purpose
     }
 
     /// The clock. It covers the exceptions too.
@@ -142,7 +167,7 @@ impl Context {
     /// Encodes the context for a client. The bytes are valid only for `key`.
     pub fn to_bytes(&self, key: ContextKey) -> Vec<u8> {
         let is_bounded = self.clock.len().max(self.exceptions.len()) <= Context::MAX_ENTRIES;
-        let Context { clock, exceptions } = if is_bounded { self.clone() } else { self.bounded() };
+        let Context { clock, exceptions, .. } = if is_bounded { self.clone() } else { self.bounded() };
         let entries = clock.entries();
         let mut out = vec![0; 4];
         out.extend([VERSION, entries.len() as u8, exceptions.len() as u8]);
@@ -186,7 +211,7 @@ impl Context {
         if !is_in_order || dots.iter().chain(&exceptions).any(|dot| dot.counter == 0) {
             return None;
         }
-        Some(Context { clock: dots.into_iter().collect(), exceptions })
+        Some(Context { clock: dots.into_iter().collect(), exceptions, purpose: Purpose::Update })
     }
 
     /// Encodes the context as hexadecimal digits.

@@ -14,6 +14,7 @@
 mod context;
 mod dot;
 mod hybrid_clock;
+mod overwrite;
 mod period;
 mod rewrite;
 mod shift;
@@ -23,10 +24,11 @@ mod sibling_set;
 mod tests;
 mod vector_clock;
 
-pub use context::{Context, ContextKey, MalformedContext};
+pub use context::{Context, ContextKey, MalformedContext, Purpose};
 pub use dot::{Actor, Dot};
 pub(crate) use hybrid_clock::is_of_wrong_clock;
 pub use hybrid_clock::{HybridClock, LEASE_MILLIS, MILLIS_SHIFT, millis_of};
+pub use overwrite::Unseen;
 pub use period::{Period, PeriodReport, Periods};
 pub(crate) use rewrite::{LONGEST_REQUEST, room_for_rewrites};
 pub(crate) use shift::{Ends, Era, Shift};

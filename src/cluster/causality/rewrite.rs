@@ -1,4 +1,5 @@
-//! A *rewrite* stores again what its writer has read, as `EXPIRE` does. It must undo no other write.
+//! A *rewrite* stores again what its writer has read, as `EXPIRE` does, and the second round of an
+//! [overwrite](super::overwrite). It must undo no other write.
 //!
 //! - A coordinator that knows that the value was replaced writes nothing. The rewrite then counts as done
 //!   just before that.
@@ -8,16 +9,13 @@
 //!
 //! The context says that a write is a rewrite.
 
-use super::context::Context;
+use super::context::{Context, Purpose};
 use super::dot::{Actor, Dot};
 use super::hybrid_clock::MILLIS_SHIFT;
 use super::period::Periods;
 use super::sibling_set::{ConflictMode, SiblingSet};
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
-
-/// The exception that marks a context. It has the actor of the watermark, which no write has.
-const MARK: Dot = Dot { actor: Actor(0), counter: 1 };
 
 /// A rewrite is dated back by at most an hour. The older its dot, the longer an expired value keeps its
 /// space.
@@ -46,22 +44,10 @@ pub(crate) fn room_for_rewrites(periods: Periods) -> u64 {
 }
 
 impl Context {
-    /// Turns the context of a read into that of a *rewrite*: a write that brings no new value, and gives way
-    /// to each write that has replaced what was read. Not for linearizable keyspaces.
+    /// Turns the context of a read into that of a [rewrite](Purpose::Rewrite).
     #[must_use]
     pub fn for_rewrite(self) -> Context {
-        let mut clock = self.clock().clone();
-        clock.insert(MARK);
-        Context::new(clock, vec![MARK])
-    }
-
-    /// The context of the read, if this is that of a rewrite.
-    pub(crate) fn read_of_rewrite(&self) -> Option<Context> {
-        (self.exceptions() == [MARK]).then(|| {
-            let mut clock = self.clock().clone();
-            clock.drop_up_to(MARK.counter);
-            Context::from(clock)
-        })
+        self.with_purpose(Purpose::Rewrite)
     }
 }
 

@@ -39,6 +39,11 @@ impl VectorClock {
         &self.entries
     }
 
+    /// The last known write of each actor. These are the entries without the watermark.
+    pub(crate) fn writes(&self) -> impl Iterator<Item = Dot> {
+        self.entries.iter().copied().filter(|dot| dot.actor != EVERY_ACTOR)
+    }
+
     /// The highest counter of this actor that the clock covers, or 0.
     pub fn counter(&self, actor: Actor) -> u64 {
         self.entry(actor).max(self.watermark())
@@ -86,7 +91,7 @@ impl VectorClock {
     /// Whether the clock covers every entry of `other`. The watermark of `other` is ignored, because it names
     /// no write.
     pub fn covers_all(&self, other: &VectorClock) -> bool {
-        other.entries.iter().all(|&dot| dot.actor == EVERY_ACTOR || self.covers(dot))
+        other.writes().all(|dot| self.covers(dot))
     }
 
     /// Extends the clock to cover `dot` and all earlier writes of the same actor.

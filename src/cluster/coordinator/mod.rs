@@ -29,6 +29,7 @@ mod latency;
 mod linearizable;
 mod proposer;
 mod read;
+mod reports;
 mod scan;
 mod slow_nodes;
 mod task;
@@ -39,7 +40,7 @@ mod write;
 
 pub(crate) use task::Requester;
 
-use crate::causality::{Context, SiblingSet};
+use crate::causality::{Context, SiblingSet, Unseen};
 use crate::cluster_view::ClusterView;
 use crate::config::{NodeConfig, protected};
 use crate::handoff::Handoff;
@@ -89,6 +90,8 @@ enum Reply {
     Read(Result<SiblingSet, Refusal>),
     /// Whether a replica stored what it was sent.
     Write(Result<(), Refusal>),
+    /// A replica stored an overwrite, and cannot confirm that this has replaced all earlier writes.
+    Report { ready: bool, unseen: Option<Unseen> },
     /// The response to a forwarded request.
     Forward(Response),
     /// A page of records.
@@ -295,6 +298,7 @@ impl Coordinator {
         let (question, reply) = match answer {
             Message::ReadAnswer { question, result } => (question, Reply::Read(result)),
             Message::WriteAnswer { question, result } => (question, Reply::Write(result)),
+            Message::WriteReport { question, ready, unseen } => (question, Reply::Report { ready, unseen }),
             Message::ForwardAnswer { question, response } => (question, Reply::Forward(response)),
             Message::PageAnswer { question, result, .. } => (question, Reply::Page(result)),
             _ => return,

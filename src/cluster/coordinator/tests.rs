@@ -296,6 +296,62 @@ fn a_fallback_that_coordinates_waits_for_all_its_copies() {
     assert!(bench.coordinator.tasks.is_empty());
 }
 
+/// Lets this node's store create the version `own` and make it durable. Returns the questions to the others.
+fn create(bench: &mut Bench, creating: &[Effect], own: Dot) -> Vec<QuestionId> {
+    let [Effect::Store { ticket, .. }] = creating else { panic!("{creating:?}") };
+    let created = StoreOutcome::Minted { set: set(&[own]), context: Context::default(), truncated: 0 };
+    let sending = bench.stored(creating, created);
+    bench.run(|_, node_env| node_env.replica.on_durable(*ticket, Ok(()), node_env.out));
+    let durable = bench.sender.local.pop_front().unwrap();
+    assert!(bench.run(|c, node_env| c.on_answer(durable, node_env)).is_empty());
+    sent(&sending).iter().map(|(_, message)| question(message)).collect()
+}
+
+fn report(bench: &mut Bench, question: QuestionId, missed: Dot) -> Vec<Effect> {
+    let unseen = Some(Unseen { clock: VectorClock::from_iter([missed]), is_overtaken: false });
+    bench.run(|c, node_env| c.on_answer(Message::WriteReport { question, ready: true, unseen }, node_env))
+}
+
+fn acknowledge(bench: &mut Bench, question: QuestionId) -> Vec<Effect> {
+    bench.run(|c, node_env| c.on_answer(Message::WriteAnswer { question, result: Ok(()) }, node_env))
+}
+
+#[test]
+fn an_overwrite_that_has_missed_a_write_is_acknowledged_only_in_its_second_round() {
+    let mut bench = Bench::new(3);
+    let creating = bench.put(Level::Quorum, &bench.key(true), None);
+    let first = create(&mut bench, &creating, dot(1, 5));
+    let rewriting = report(&mut bench, first[0], dot(2, 9));
+    let [Effect::Store { operation: StoreOperation::Mint { seen: Some(seen), .. }, .. }] = &rewriting[..]
+    else {
+        panic!("{rewriting:?}")
+    };
+    assert!(seen.covers(dot(1, 5)) && seen.covers(dot(2, 9)));
+    let second = create(&mut bench, &rewriting, dot(1, 6));
+    assert!(acknowledge(&mut bench, first[1]).is_empty());
+    assert!(matches!(response(&acknowledge(&mut bench, second[0])), Some(Response::Written { .. })));
+}
+
+#[test]
+fn a_report_after_the_answer_replaces_nothing() {
+    let mut bench = Bench::new(3);
+    let creating = bench.put(Level::Quorum, &bench.key(true), None);
+    let first = create(&mut bench, &creating, dot(1, 5));
+    assert!(matches!(response(&acknowledge(&mut bench, first[0])), Some(Response::Written { .. })));
+    assert!(report(&mut bench, first[1], dot(2, 9)).is_empty());
+    assert!(bench.coordinator.tasks.is_empty());
+}
+
+#[test]
+fn an_overwrite_whose_second_version_fails_is_neither_rejected_nor_forwarded() {
+    let mut bench = Bench::new(3);
+    let creating = bench.put(Level::Quorum, &bench.key(true), None);
+    let first = create(&mut bench, &creating, dot(1, 5));
+    let rewriting = report(&mut bench, first[0], dot(2, 9));
+    let failed = bench.stored(&rewriting, StoreOutcome::Failed(StoreFailure::Busy("stalled".to_owned())));
+    assert!(matches!(response(&failed), Some(Response::Unknown { .. })) && sent(&failed).is_empty());
+}
+
 /// A context may list exceptions (unseen writes) that this store lacks. They are fetched before the new
 /// version is created.
 #[test]

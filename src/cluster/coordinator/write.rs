@@ -4,21 +4,22 @@
 //! ```text
 //!   create the version ──► send it to all replicas ─┬─ enough have acknowledged ─► answer the client, give the others
 //!       ▲   │                                       │                              more time, then store hints for them
-//!       │   └─ unknown exceptions: catch up         └─ deadline ─────────────────► the outcome is unknown
-//!       └──────────┘
+//!       │   └─ unknown exceptions: catch up         ├─ deadline ─────────────────► the outcome is unknown
+//!       └──────────┴──────────── once ──────────────┴─ they report writes that an overwrite has missed
 //! ```
 //! Each replica is sent the whole sibling set of the key and joins it. Repeated, late or reordered messages
-//! do no harm.
+//! do no harm. [`Reports`] explains the second round.
 
 use super::Reply;
 use super::catch_up::{CatchUp, CatchUpState};
 use super::forward::ForwardTask;
 use super::read::{failure_text, refusal_text};
+use super::reports::{Reports, Verdict};
 use super::task::{Begun, Progress, Task, TaskEnv};
-use crate::causality::{Context, Dot, SiblingSet};
+use crate::causality::{Context, Dot, Purpose, SiblingSet, Unseen, VectorClock};
 use crate::config::protected;
 use crate::id::NodeId;
-use crate::message::Message;
+use crate::message::{Message, QuestionId};
 use crate::replica::NewVersion;
 use crate::request::{Level, Operation, Quota, Rejection, Request, Response};
 use crate::store::{Copy, StoreFailure};
@@ -44,6 +45,9 @@ pub(super) struct WriteTask {
     as_fallback: bool,
     /// Fetches exceptions of the context that this store lacks, before the new version is created.
     catch_up: Option<Box<CatchUp>>,
+    round: Round,
+    /// The questions of an overwrite's first round. Their answers must not count in the second.
+    first_questions: Vec<QuestionId>,
     /// The key's sibling set with the new version. Empty until that exists.
     set: SiblingSet,
     /// What the client has seen after the write.
@@ -57,6 +61,17 @@ pub(super) struct WriteTask {
     fallback_writes: Vec<(NodeId, NodeId)>,
     last_refusal: Cow<'static, str>,
     deadline: Duration,
+}
+
+/// Whether another version may follow the one that is being replicated.
+#[derive(Debug)]
+enum Round {
+    /// The first round of an overwrite at a majority.
+    First(Reports),
+    /// This node's store is creating the version for the second round.
+    Rewriting,
+    /// None follows.
+    Last,
 }
 
 /// Starts a write. This node coordinates the write if it is a replica and its store can create the new
@@ -90,7 +105,9 @@ pub(super) fn begin(key: Slice, request: Request, env: &mut TaskEnv<'_, '_>) -> 
         let why = "this node cannot take the write: its store is being rebuilt, takes no writes, or is not a replica";
         return Err(Rejection::NotReady(why.to_owned()));
     }
-    let task = WriteTask {
+    let wants_reports =
+        is_overwrite(&request) && quota.is_majority() && !fallbacks_count && protected!(env.config, Reports);
+    let mut task = WriteTask {
         request,
         key,
         quota,
@@ -99,6 +116,8 @@ pub(super) fn begin(key: Slice, request: Request, env: &mut TaskEnv<'_, '_>) -> 
         epoch: env.view.epoch,
         as_fallback,
         catch_up: None,
+        round: if wants_reports { Round::First(Reports::default()) } else { Round::Last },
+        first_questions: Vec::new(),
         set: SiblingSet::new(),
         context: Context::default(),
         acked: Vec::new(),
@@ -133,6 +152,11 @@ fn current_quota(request: &Request, key: &[u8], env: &TaskEnv<'_, '_>) -> Option
     env.view.quota(request.level, &replicas).ok()
 }
 
+fn is_overwrite(request: &Request) -> bool {
+    let Operation::Write { context, .. } = &request.operation else { return false };
+    context.as_ref().is_none_or(|context| context.purpose() == Purpose::Overwrite)
+}
+
 /// Whether acknowledgements of fallbacks count.
 fn counts_fallbacks(request: &Request) -> bool {
     request.level == Level::Any || (request.sloppy && request.level == Level::One)
@@ -140,12 +164,15 @@ fn counts_fallbacks(request: &Request) -> bool {
 
 impl WriteTask {
     /// Asks this node's store to create the new version.
-    fn create_version(&self, env: &mut TaskEnv<'_, '_>) {
+    fn create_version(&mut self, env: &mut TaskEnv<'_, '_>) {
         let Operation::Write { change, context, .. } = &self.request.operation else { return };
         let blind = (!protected!(env.config, LocalContext)).then(Context::default);
-        let me = env.me();
+        let question = env.question(env.me());
+        if matches!(self.round, Round::First(_)) {
+            self.first_questions.push(question);
+        }
         let version = NewVersion {
-            question: env.question(me),
+            question,
             keyspace: self.request.keyspace,
             key: self.key.clone(),
             change: change.clone(),
@@ -154,6 +181,52 @@ impl WriteTask {
             durability: self.request.durability,
         };
         env.replica.create_version(version, env.out);
+    }
+
+    /// Asks this node's store for a second version, which replaces the first and the writes that it has
+    /// `missed`.
+    fn rewrite(&mut self, mut missed: VectorClock, env: &mut TaskEnv<'_, '_>) -> Progress {
+        if !env.may_create_versions {
+            return self.on_rewrite_failed("this node takes no more writes", env);
+        }
+        missed.join(self.set.clock());
+        if let Operation::Write { context, .. } = &mut self.request.operation {
+            *context = Some(Context::from(missed).for_rewrite());
+        }
+        self.round = Round::Rewriting;
+        self.create_version(env);
+        Progress::Waiting
+    }
+
+    /// Forgets the answers to the first version, which is replaced. Each replica is sent the second.
+    fn begin_second_round(&mut self, env: &mut TaskEnv<'_, '_>) {
+        for question in self.first_questions.drain(..) {
+            env.shared.questions.remove(&question);
+        }
+        self.acked.clear();
+        self.waiting.clear();
+        self.fallback_acks.clear();
+        self.fallback_writes.clear();
+        self.round = Round::Last;
+    }
+
+    /// The first version exists, so the write is neither rejected nor forwarded. It still goes to all
+    /// replicas.
+    fn on_rewrite_failed(&mut self, why: &str, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let why = format!("the write is stored, but could not replace all earlier values: {why}");
+        env.respond(Response::Unknown { acks: self.quota.have(&self.acked) as u32, why });
+        self.round = Round::Last;
+        self.advance(env)
+    }
+
+    fn on_report(&mut self, node: NodeId, ready: bool, unseen: Option<Unseen>) {
+        if !ready {
+            self.last_refusal = Cow::Borrowed("a replica is being rebuilt, and may lack values to replace");
+        }
+        if let Round::First(reports) = &mut self.round {
+            reports.add(node, ready, unseen);
+        }
+        self.acknowledged(node);
     }
 
     /// Returns the absent replica for which the new version is stored, if this node acts as a fallback.
@@ -199,7 +272,7 @@ impl WriteTask {
         };
         fallbacks.retain(|&node| node != me && env.view.is_writable(node));
         fallbacks.reverse();
-        for target in self.replicas.clone().into_iter().chain(std::mem::take(&mut self.copiers)) {
+        for target in [&self.replicas[..], &self.copiers].concat() {
             if target == me {
                 continue;
             }
@@ -218,22 +291,30 @@ impl WriteTask {
     /// Sends `to` a sibling set of the key. With `stands_in_for`, it stores the set as a fallback for that
     /// absent replica.
     fn send(
-        &self,
+        &mut self,
         to: NodeId,
         set: SiblingSet,
         stands_in_for: Option<NodeId>,
         env: &mut TaskEnv<'_, '_>,
     ) -> bool {
         let Request { keyspace, durability, .. } = self.request;
-        let (key, heals) = (self.key.clone(), false);
-        env.ask(to, |question| Message::Write {
-            question,
-            keyspace,
-            key,
-            set,
-            durability,
-            stands_in_for,
-            heals,
+        let key = self.key.clone();
+        let is_first = matches!(self.round, Round::First(_));
+        let wants_report = is_first && stands_in_for.is_none();
+        env.ask(to, |question| {
+            if is_first {
+                self.first_questions.push(question);
+            }
+            Message::Write {
+                question,
+                keyspace,
+                key,
+                set,
+                durability,
+                stands_in_for,
+                heals: false,
+                wants_report,
+            }
         })
     }
 
@@ -325,8 +406,8 @@ impl WriteTask {
         env.finish(Response::not_ready(why))
     }
 
-    /// Answers the client once enough nodes have acknowledged, and ends the task once no answer is
-    /// outstanding.
+    /// Answers the client, or begins the second round, once enough nodes have acknowledged. Ends the task
+    /// once no answer is outstanding.
     fn advance(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.epoch != env.view.epoch {
             // A write that is not answered yet needs enough of the current replicas. Otherwise reads that use
@@ -336,19 +417,36 @@ impl WriteTask {
                 self.quota = quota;
             }
         }
+        if matches!(self.round, Round::Rewriting) {
+            return Progress::Waiting;
+        }
         let acks = self.quota.have(&self.acked);
         let enough = self.quota.is_met(&self.acked)
             || (counts_fallbacks(&self.request) && acks + self.fallback_acks.len() >= self.quota.need());
         if enough && env.requester.is_some() {
-            let context = std::mem::take(&mut self.context);
-            let (acks, fallbacks) = (acks as u32, self.fallback_acks.len() as u32);
-            env.respond(Response::Written { context, acks, fallbacks });
-            self.deadline = env.now() + env.config.hint_after;
+            match self.verdict(env) {
+                Verdict::Complete => self.confirm(acks, env),
+                Verdict::Undecided => {}
+                Verdict::Missed(missed) => return self.rewrite(missed, env),
+            }
         }
         if !self.waiting.is_empty() || !self.fallback_writes.is_empty() || self.set.is_empty() {
             return Progress::Waiting;
         }
         self.end(env)
+    }
+
+    fn verdict(&self, env: &TaskEnv<'_, '_>) -> Verdict {
+        let Round::First(reports) = &self.round else { return Verdict::Complete };
+        reports.verdict(&self.quota, &self.acked, env.view.conflict_mode(self.request.keyspace))
+    }
+
+    /// Tells the client that its write is acknowledged, by `acks` replicas.
+    fn confirm(&mut self, acks: usize, env: &mut TaskEnv<'_, '_>) {
+        let context = std::mem::take(&mut self.context);
+        let fallbacks = self.fallback_acks.len() as u32;
+        env.respond(Response::Written { context, acks: acks as u32, fallbacks });
+        self.deadline = env.now() + env.config.hint_after;
     }
 
     /// Ends the task. If the client has no answer yet, the outcome is unknown.
@@ -394,12 +492,22 @@ impl Task for WriteTask {
                 } else {
                     Context::from(set.clock().clone())
                 };
+                if matches!(self.round, Round::Rewriting) {
+                    self.begin_second_round(env);
+                }
                 self.replicate(set, env);
                 self.advance(env)
+            }
+            Reply::VersionFailed(failure) if matches!(self.round, Round::Rewriting) => {
+                self.on_rewrite_failed(&failure.to_string(), env)
             }
             Reply::VersionFailed(failure) => self.on_version_failed(failure, env),
             Reply::Write(Ok(())) => {
                 self.acknowledged(node);
+                self.advance(env)
+            }
+            Reply::Report { ready, unseen } => {
+                self.on_report(node, ready, unseen);
                 self.advance(env)
             }
             Reply::Write(Err(refusal)) => {

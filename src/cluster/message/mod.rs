@@ -2,7 +2,7 @@
 
 pub mod encoding;
 
-use crate::causality::{ConflictMode, Period, SiblingSet, VectorClock};
+use crate::causality::{ConflictMode, Period, SiblingSet, Unseen, VectorClock};
 use crate::component::{Component, component_of};
 use crate::consensus::Ballot;
 use crate::id::{Address, NodeId};
@@ -129,6 +129,19 @@ pub enum Message {
         /// Whether the set may replace a record that the receiver cannot read. Set only if enough other
         /// replicas contributed to the set.
         heals: bool,
+        /// Whether the set is that of an overwrite, which may be answered by a
+        /// [`WriteReport`](Message::WriteReport).
+        wants_report: bool,
+    },
+    /// Acknowledges an overwrite in place of a [`WriteAnswer`](Message::WriteAnswer), if the sender cannot
+    /// confirm that it has replaced all that the sender had acknowledged.
+    WriteReport {
+        /// The number of the question.
+        question: QuestionId,
+        /// Whether the sender has all its data, and has verified its identity.
+        ready: bool,
+        /// What the sender knew, if the overwrite has not replaced all of it.
+        unseen: Option<Unseen>,
     },
     /// The answer to [`Write`](Message::Write) and [`Clear`](Message::Clear). The replica sends it once the
     /// write is as durable as requested, or was refused.
@@ -287,7 +300,7 @@ impl Message {
         heals: bool,
     ) -> Message {
         let (durability, stands_in_for) = (Durability::Synced, None);
-        Message::Write { question, keyspace, key, set, durability, stands_in_for, heals }
+        Message::Write { question, keyspace, key, set, durability, stands_in_for, heals, wants_report: false }
     }
 
     /// Whether the message belongs to a client request: it is a kind of request that coordinators send, or an
@@ -313,6 +326,7 @@ impl Message {
         match self {
             Message::ReadAnswer { question, .. }
             | Message::WriteAnswer { question, .. }
+            | Message::WriteReport { question, .. }
             | Message::ForwardAnswer { question, .. }
             | Message::PageAnswer { question, .. }
             | Message::CompareAnswer { question, .. }

@@ -141,6 +141,7 @@ impl Node {
             }
             Message::ReadAnswer { .. }
             | Message::WriteAnswer { .. }
+            | Message::WriteReport { .. }
             | Message::ForwardAnswer { .. }
             | Message::PageAnswer { .. }
             | Message::CompareAnswer { .. }

@@ -154,12 +154,13 @@ impl Replica {
         if let StoreOutcome::Failed(failure) = outcome {
             return self.on_failure(ticket, failure, out);
         }
-        let pending = self.pending.get(&ticket)?;
+        let pending = self.pending.get_mut(&ticket)?;
         match (&pending.kind, outcome) {
             (OperationKind::NewVersion(_), outcome) => return Some((pending.question, outcome)),
-            (&OperationKind::Clear(keyspace, _), StoreOutcome::Joined { changed: true }) => {
+            (&OperationKind::Clear(keyspace, _), StoreOutcome::Joined { changed: true, .. }) => {
                 self.tidy(keyspace, Vec::new(), out)
             }
+            (OperationKind::Write(_), StoreOutcome::Joined { unseen, .. }) => pending.unseen = unseen,
             // A write is answered when it is durable.
             (kind, _) if kind.is_write() => {}
             (_, outcome) => {
@@ -353,9 +354,8 @@ impl Replica {
         result: Result<(), StoreFailure>,
         out: &mut Outbox<'_>,
     ) {
-        let Some(PendingOperation { reply_to, question, kind, .. }) = self.pending.remove(&ticket) else {
-            return;
-        };
+        let Some(pending) = self.pending.remove(&ticket) else { return };
+        let PendingOperation { reply_to, question, kind, was_ready, wants_report, unseen, .. } = pending;
         if let Err(failure) = &result {
             self.set_read_only(failure.to_string(), out);
         }
@@ -374,7 +374,13 @@ impl Replica {
             }
             _ => return,
         }
-        out.send(&reply_to, Message::WriteAnswer { question, result: result.map_err(Refusal::Store) });
+        let ready = was_ready && self.answers_reads();
+        let answer = if result.is_ok() && wants_report && (unseen.is_some() || !ready) {
+            Message::WriteReport { question, ready, unseen }
+        } else {
+            Message::WriteAnswer { question, result: result.map_err(Refusal::Store) }
+        };
+        out.send(&reply_to, answer);
         self.send_waiting_answers(out);
     }
 

@@ -1,7 +1,7 @@
 //! Store operations in progress, and answers that wait until the writes that they show are durable.
 
 use super::Key;
-use crate::causality::{Context, VectorClock};
+use crate::causality::{Context, Unseen, VectorClock};
 use crate::event::Ticket;
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
@@ -20,11 +20,23 @@ pub(super) struct PendingOperation {
     pub(super) stands_in_for: Option<NodeId>,
     /// Whether the replica answered reads when the operation began.
     pub(super) was_ready: bool,
+    /// Whether the operation joins an overwrite, whose coordinator asks what it has missed.
+    pub(super) wants_report: bool,
+    /// What that coordinator has missed. Known once the set is joined.
+    pub(super) unseen: Option<Unseen>,
 }
 
 impl PendingOperation {
     pub(super) fn new(reply_to: Address, question: QuestionId, kind: OperationKind) -> PendingOperation {
-        PendingOperation { reply_to, question, kind, stands_in_for: None, was_ready: false }
+        PendingOperation {
+            reply_to,
+            question,
+            kind,
+            stands_in_for: None,
+            was_ready: false,
+            wants_report: false,
+            unseen: None,
+        }
     }
 
     /// An operation whose result no other node waits for.

@@ -50,8 +50,11 @@ impl Replica {
         refusal: Option<Refusal>,
         out: &mut Outbox<'_>,
     ) {
+        let wants_report = matches!(message, Message::Write { wants_report: true, .. });
         if let Some((question, (kind, operation))) = work_for(message, out.write_millis()) {
-            self.admit(operation, PendingOperation::new(reply_to, question, kind), refusal, out);
+            let pending =
+                PendingOperation { wants_report, ..PendingOperation::new(reply_to, question, kind) };
+            self.admit(operation, pending, refusal, out);
         }
     }
 
@@ -136,7 +139,7 @@ fn work_for(message: Message, wall_millis: u64) -> Option<(QuestionId, (Operatio
             let kind = OperationKind::Read((keyspace, key.clone()));
             (question, (kind, StoreOperation::Read { keyspace, key, bodies }))
         }
-        Message::Write { question, keyspace, key, set, durability, stands_in_for, heals } => {
+        Message::Write { question, keyspace, key, set, durability, stands_in_for, heals, .. } => {
             let kind = OperationKind::Write((keyspace, key.clone()));
             let operation = match stands_in_for.map_or(Copy::Own, Copy::For) {
                 // The set was joined from enough other replicas to replace an unreadable record.

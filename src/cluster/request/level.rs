@@ -165,6 +165,24 @@ impl Quota {
             && self.also.as_ref().is_none_or(|also| also.is_met(nodes))
     }
 
+    /// Whether the quota needs more than half of the replicas that count.
+    pub(crate) fn is_majority(&self) -> bool {
+        self.total >= majority(self.counted.len()) && self.also.as_ref().is_none_or(|also| also.is_majority())
+    }
+
+    /// Whether each majority of the replicas that count has one of these nodes.
+    pub(crate) fn meets_each_majority(&self, nodes: &[NodeId]) -> bool {
+        let others = self.counted.iter().filter(|node| !nodes.contains(node)).count();
+        others < majority(self.counted.len())
+            && self.also.as_ref().is_none_or(|also| also.meets_each_majority(nodes))
+    }
+
+    /// Whether all replicas that count are among these nodes.
+    pub(crate) fn has_all(&self, nodes: &[NodeId]) -> bool {
+        self.counted.iter().all(|node| nodes.contains(node))
+            && self.also.as_ref().is_none_or(|also| also.has_all(nodes))
+    }
+
     /// Chooses the fewest replicas that meet the quota. `preferred` lists the candidates, best first. With
     /// [two quotas](Quota::and), the result may have a few more replicas than necessary.
     pub fn choose(&self, preferred: &[NodeId]) -> Vec<NodeId> {

@@ -24,8 +24,9 @@ pub enum Operation {
         /// The new value, or a delete.
         change: Change,
         /// If given, the write replaces what this context covers, and in causal mode nothing else. Without a
-        /// context, the write replaces everything that the coordinating replica has. In a linearizable
-        /// keyspace, a write with a context is a compare-and-set: see [`Rejection::Conflict`].
+        /// context, the write replaces everything that the coordinating replica has, and at a quorum all that
+        /// a quorum has acknowledged. In a linearizable keyspace, a write with a context is a
+        /// compare-and-set: see [`Rejection::Conflict`].
         context: Option<Context>,
     },
     /// Reads keys in the order of their tokens, a page at a time.

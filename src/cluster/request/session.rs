@@ -1,7 +1,7 @@
 //! [`SessionToken`]: read-your-writes and monotonic reads at weak levels, through any node.
 
 use super::{Level, Operation, Request, Response};
-use crate::causality::{Actor, Context, Dot, VectorClock};
+use crate::causality::{Actor, Context, Dot, Purpose, VectorClock};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
@@ -89,7 +89,7 @@ impl SessionToken {
             }
             // The write must replace the earlier ones of the session, even at a replica that lacks them.
             (Operation::Write { context: context @ None, .. }, Some(seen)) => {
-                *context = Some(Context::from(seen))
+                *context = Some(Context::from(seen).with_purpose(Purpose::Overwrite))
             }
             _ => {}
         }

@@ -8,7 +8,7 @@ use super::digests::{DigestRange, KeyList, Parts};
 use super::failure::StoreFailure;
 use super::keyspace::KeyspaceId;
 use super::watermark::Settlement;
-use crate::causality::{Context, Dot, Period, Periods, Sibling, SiblingSet, VectorClock};
+use crate::causality::{Context, Dot, Period, Periods, Sibling, SiblingSet, Unseen, VectorClock};
 use crate::consensus::{Ballot, Group};
 use crate::id::NodeId;
 use crate::ring::{Token, slot_of_key};
@@ -448,6 +448,8 @@ pub enum StoreOutcome {
         /// Whether the stored set changed. Even if it did not, earlier writes of the key may not be durable
         /// yet.
         changed: bool,
+        /// What the store's own record had beyond the joined set, if that is the set of an overwrite.
+        unseen: Option<Unseen>,
     },
     /// A page of records.
     Page(Page),
@@ -530,5 +532,5 @@ pub(crate) type Executed = Result<(StoreOutcome, Option<Commit>), StoreFailure>;
 /// The result of a join. Even if it changed nothing it needs a commit, because an earlier write may not be
 /// durable yet.
 pub(crate) fn joined(changed: bool, commit: Commit) -> Executed {
-    Ok((StoreOutcome::Joined { changed }, Some(commit)))
+    Ok((StoreOutcome::Joined { changed, unseen: None }, Some(commit)))
 }

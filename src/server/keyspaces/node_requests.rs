@@ -167,8 +167,8 @@ impl NodeRequests {
         Sent::Together
     }
 
-    /// Reserves the hash tag of a request. Returns `false` if an earlier request has the tag, or there are too
-    /// many requests.
+    /// Reserves the hash tag of a request. Returns `false` if an earlier request has the tag, or there are
+    /// too many requests.
     fn reserve(&mut self, request: &Request) -> bool {
         self.requests.len() < MAX_PIPELINE_REQUESTS
             && tag_hash(request).is_some_and(|hash| self.tag_hashes.insert(hash))
@@ -269,8 +269,8 @@ async fn in_batches(
     write(responses, &mut Reply::new(&mut reply, resp3)).map(|()| reply)
 }
 
-/// A hash of the keyspace and of the key's hash tag, or of the whole key if it has none. `None` if the request
-/// is not for one key.
+/// A hash of the keyspace and of the key's hash tag, or of the whole key if it has none. `None` if the
+/// request is not for one key.
 fn tag_hash(request: &Request) -> Option<u64> {
     let (Operation::Get { key, .. } | Operation::Write { key, .. }) = &request.operation else { return None };
     Some(xxh3_64_with_seed(hash_tag(key).unwrap_or(key), request.keyspace.0.into()))

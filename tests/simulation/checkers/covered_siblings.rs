@@ -43,7 +43,7 @@ fn judge(
     for created in history.created_versions_of(key).filter(|created| knows(created.dot)) {
         // If a delete cannot be distinguished from other deletes, it is unknown what its writer had seen.
         let [id] = created.writes[..] else { continue };
-        let Some(context) = history.writes.get(&id).and_then(|write| write.context.as_ref()) else {
+        let Some(context) = history.writes.get(&id).and_then(|write| created.context_of(write)) else {
             continue;
         };
         for dot in dots.iter().filter(|dot| **dot != created.dot && context.covers(**dot)) {

@@ -79,6 +79,7 @@ impl HistoryBuilder {
             expires: None,
             before,
             after,
+            reported: None,
         };
         self.history.created_versions.push(created);
     }

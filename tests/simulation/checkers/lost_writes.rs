@@ -2,7 +2,7 @@
 //!
 //! An acknowledged write exists at the end on some replica, or was replaced by a write that had seen it. A
 //! write has seen another one if its context covers the other's dot, or if it has no context and its store
-//! had the other. The replacing write must satisfy three conditions:
+//! had the other or was told of it by a replica. The replacing write must satisfy three conditions:
 //!
 //! - It exists or was replaced in turn, so the replicas' clocks cover its dot.
 //! - It was not rejected.
@@ -12,7 +12,7 @@
 //! The same holds for reads: a read that knows of the write shows it, or what replaced it.
 //!
 //! In last-write-wins mode, write B may also replace write A if B has the later dot and the store of A did
-//! not have B. B may even have ended before A began. Clocks differ, and the mode allows this.
+//! not have B. B may even have ended before A began, unless `replaced_writes` forbids that.
 //!
 //! A clear may remove any write that began before the clear ended. A tombstone or an expired value may be
 //! gone if nothing that it replaced is left. A value has expired only if two clocks have shown its time.
@@ -43,7 +43,13 @@ pub(super) fn check(history: &History) -> Vec<String> {
         if !must_exist(history, write) {
             continue;
         }
-        in_copies(history, write, &dots, &mut found);
+        // A second version stands for the first, so two writes that replace each other do not both pass.
+        let is_second =
+            |created: &&CreatedVersion| created.writes == [write.id] && created.reported.is_some();
+        match history.created_versions_of(write.key).find(is_second) {
+            Some(second) => in_copies(history, write, &[second.dot], &mut found),
+            None => in_copies(history, write, &dots, &mut found),
+        }
         in_reads(history, write, &dots, &mut found);
     }
     found

@@ -12,6 +12,7 @@ mod history_builder;
 mod lost_writes;
 mod monotonic_reads;
 mod rejected_writes;
+pub(crate) mod replaced_writes;
 mod seen_contexts;
 mod siblings;
 
@@ -33,6 +34,7 @@ pub(crate) const ALL: &[Checker] = &[
     ("no acknowledged write lost", lost_writes::check),
     ("what was deleted with everything stays deleted", cleared_writes::check),
     ("rejected writes have no effect", rejected_writes::check),
+    (replaced_writes::REPLACES, replaced_writes::check),
     ("siblings never exceed concurrent writers", siblings::check),
     ("a put leaves no sibling that its context covers", covered_siblings::check),
     ("a put's context covers only what its client has seen", seen_contexts::check),

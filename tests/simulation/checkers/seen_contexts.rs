@@ -2,7 +2,8 @@
 //!
 //! What the client has seen is what its context covers. The returned context may also cover writes that the
 //! coordinating store knew to be replaced, because that removes nothing. A put without a context replaces
-//! everything that its store has, so that counts as seen.
+//! everything that its store has, so that counts as seen. So does what the replicas report for its second
+//! round.
 
 use crate::history::{CreatedVersion, History, Write};
 use esker_cluster::causality::Context;
@@ -17,7 +18,7 @@ pub(super) fn check(history: &History) -> Vec<String> {
             .collect();
         // If a delete cannot be distinguished from other deletes, it is unknown which version is its own.
         let [created] = created_versions[..] else { continue };
-        if created.writes.len() == 1 {
+        if created.writes.len() == 1 && !history.second_rounds.contains(&write.id) {
             judge(history, write, created, &told.context, &mut found);
         }
     }

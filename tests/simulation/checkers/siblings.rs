@@ -7,8 +7,8 @@
 //! - the later write had a context that does not cover the earlier one, or
 //! - the later write had no context, and its store did not have the earlier one yet.
 //!
-//! Only the last case is not caused by the clients. A store replaces every value that it has when a write
-//! without a context arrives. So such a write leaves one sibling in its store. In last-write-wins mode a key
+//! `replaced_writes` says when the last case must end. A store replaces every value that it has when a write
+//! without a context arrives, and in a second round those that were reported. In last-write-wins mode a key
 //! never has more than one sibling.
 
 use crate::history::{CreatedVersion, History, KeyIndex, Write};
@@ -79,7 +79,7 @@ fn may_be_siblings(history: &History, a: &CreatedVersion, b: &CreatedVersion) ->
 }
 
 fn did_not_see(write: &Write, created: &CreatedVersion, dot: Dot) -> bool {
-    match &write.context {
+    match created.context_of(write) {
         Some(context) => !context.covers(dot),
         None => !created.before.holds(dot),
     }

@@ -1,13 +1,15 @@
 //! The mapping of version vectors, contexts and sibling sets.
 
-use super::field::{Field, Unpacked, message, pack_all, required};
+use super::field::{Field, Unpacked, enumeration, message, pack_all, required};
 use super::malformed::MalformedMessage::{Invalid, UnknownKind};
 use super::proto::{self, sibling};
-use crate::causality::{Body, Content, Context, Dot, Sibling, SiblingSet, VectorClock};
+use crate::causality::{Body, Content, Context, Dot, Purpose, Sibling, SiblingSet, Unseen, VectorClock};
 use esker::{MAX_VALUE_LEN, Slice};
 use xxhash_rust::xxh3::xxh3_64;
 
 message!(Dot, proto::Dot, { actor, counter }, check: check_dot);
+message!(Unseen, proto::Unseen, { clock, is_overtaken });
+enumeration!(Purpose, proto::Purpose, [Update, Rewrite, Overwrite]);
 
 /// Counters begin at 1. A clock uses 0 to mean that it covers no write of an actor.
 fn check_dot(dot: &Dot) -> Unpacked<()> {
@@ -37,7 +39,11 @@ impl Field<Vec<proto::Dot>> for VectorClock {
 
 impl Field<proto::Context> for Context {
     fn pack(&self) -> proto::Context {
-        proto::Context { clock: self.clock().pack(), exceptions: pack_all(self.exceptions()) }
+        proto::Context {
+            clock: self.clock().pack(),
+            exceptions: pack_all(self.exceptions()),
+            purpose: self.purpose().pack(),
+        }
     }
 
     fn unpack(packed: proto::Context) -> Unpacked<Self> {
@@ -46,7 +52,7 @@ impl Field<proto::Context> for Context {
         if !exceptions.is_sorted_by(|a, b| a < b) || !exceptions.iter().all(|dot| is_listed(*dot, &clock)) {
             return Err(Invalid("the exceptions of a context are not in order, or not covered by its clock"));
         }
-        Ok(Context::new(clock, exceptions))
+        Ok(Context::new(clock, exceptions).with_purpose(Field::unpack(packed.purpose)?))
     }
 }
 required!(Context, proto::Context);

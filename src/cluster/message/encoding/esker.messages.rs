@@ -13,7 +13,7 @@ pub struct Envelope {
     pub reply_to: ::prost::alloc::string::String,
     #[prost(
         oneof = "envelope::Message",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 40"
     )]
     pub message: ::core::option::Option<envelope::Message>,
 }
@@ -85,6 +85,8 @@ pub mod envelope {
         KeyList(super::KeyListAnswer),
         #[prost(message, tag = "36")]
         Notice(super::Notice),
+        #[prost(message, tag = "40")]
+        WriteReport(super::WriteReport),
     }
 }
 /// A case without content.
@@ -110,9 +112,11 @@ pub struct Context {
     /// Ascending by actor, each actor once. The actor 0 is a watermark: it covers the dots of all actors up to its counter.
     #[prost(message, repeated, tag = "1")]
     pub clock: ::prost::alloc::vec::Vec<Dot>,
-    /// Ascending, each once, each covered by the clock. The exception (0, 1) alone marks a rewrite.
+    /// Ascending, each once, each covered by the clock.
     #[prost(message, repeated, tag = "2")]
     pub exceptions: ::prost::alloc::vec::Vec<Dot>,
+    #[prost(enumeration = "Purpose", tag = "3")]
+    pub purpose: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SiblingSet {
@@ -222,6 +226,25 @@ pub struct Write {
     pub stands_in_for: ::core::option::Option<u64>,
     #[prost(bool, tag = "7")]
     pub heals: bool,
+    #[prost(bool, tag = "8")]
+    pub wants_report: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WriteReport {
+    #[prost(uint64, tag = "1")]
+    pub question: u64,
+    #[prost(bool, tag = "2")]
+    pub ready: bool,
+    #[prost(message, optional, tag = "3")]
+    pub unseen: ::core::option::Option<Unseen>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Unseen {
+    /// As in a context.
+    #[prost(message, repeated, tag = "1")]
+    pub clock: ::prost::alloc::vec::Vec<Dot>,
+    #[prost(bool, tag = "2")]
+    pub is_overtaken: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteAnswer {
@@ -1148,6 +1171,36 @@ pub struct Shift {
     pub since: u32,
     #[prost(uint32, tag = "2")]
     pub periods: u32,
+}
+/// What a write does with its context.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Purpose {
+    Update = 0,
+    Rewrite = 1,
+    Overwrite = 2,
+}
+impl Purpose {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Update => "PURPOSE_UPDATE",
+            Self::Rewrite => "PURPOSE_REWRITE",
+            Self::Overwrite => "PURPOSE_OVERWRITE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PURPOSE_UPDATE" => Some(Self::Update),
+            "PURPOSE_REWRITE" => Some(Self::Rewrite),
+            "PURPOSE_OVERWRITE" => Some(Self::Overwrite),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

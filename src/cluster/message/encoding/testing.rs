@@ -5,8 +5,8 @@ use super::frame::{CHECKSUM_LEN, seal};
 use super::{MalformedMessage, decode, encode};
 use crate::Random;
 use crate::causality::{
-    Actor, Body, ConflictMode, Content, Context, Dot, Period, PeriodReport, Shift, Sibling, SiblingSet,
-    VectorClock,
+    Actor, Body, ConflictMode, Content, Context, Dot, Period, PeriodReport, Purpose, Shift, Sibling,
+    SiblingSet, Unseen, VectorClock,
 };
 use crate::consensus::Ballot;
 use crate::id::NodeId;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of kinds of messages.
-pub const KINDS: u64 = 32;
+pub const KINDS: u64 = 33;
 
 /// The number of a field that no release will use.
 const UNUSED_NUMBER: u32 = 9999;
@@ -169,7 +169,8 @@ impl Maker {
         let clock = self.clock();
         let below = clock.entries().iter().map(|dot| Dot { counter: dot.counter.div_ceil(2), ..*dot });
         let exceptions = below.filter(|_| self.below(2) == 0).collect();
-        Context::new(clock, exceptions)
+        let purpose = [Purpose::Update, Purpose::Rewrite, Purpose::Overwrite][self.below(3)];
+        Context::new(clock, exceptions).with_purpose(purpose)
     }
 
     fn sibling(&mut self) -> Sibling {
@@ -240,7 +241,12 @@ impl Maker {
                 durability: self.durability(),
                 stands_in_for: self.option(Maker::node),
                 heals: self.yes(),
+                wants_report: self.yes(),
             },
+            32 => {
+                let unseen = self.option(|maker| Unseen { clock: maker.clock(), is_overtaken: maker.yes() });
+                Message::WriteReport { question, ready: self.yes(), unseen }
+            }
             10 => Message::WriteAnswer { question, result: self.outcome(|_| ()) },
             11 => Message::Forward { question, life: self.number(), request: self.request() },
             12 => Message::ForwardAnswer { question, response: self.response() },

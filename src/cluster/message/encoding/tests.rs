@@ -47,6 +47,7 @@ fn write(key: Slice, values: Vec<Slice>) -> Envelope {
         durability: Durability::Synced,
         stands_in_for: None,
         heals: false,
+        wants_report: false,
     })
 }
 

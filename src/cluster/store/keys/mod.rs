@@ -8,7 +8,8 @@ mod stripes;
 pub(crate) use batch::RecordBatch;
 pub(crate) use stripes::Stripes;
 
-use crate::causality::{ConflictMode, Content, Context, Sibling, SiblingSet, VectorClock};
+use crate::causality::{ConflictMode, Content, Context, Purpose, Sibling, SiblingSet, VectorClock};
+use crate::consensus::without_vote;
 use crate::ring::Token;
 use crate::store::engine::{Engine, Submit, deferred, no_stall};
 use crate::store::failure::{self, Result, StoreFailure};
@@ -16,7 +17,7 @@ use crate::store::identity::Author;
 use crate::store::keyspace::KeyspaceId;
 use crate::store::layout;
 use crate::store::lock::locked;
-use crate::store::operation::{Change, Executed, StoreOutcome, joined, sibling_of};
+use crate::store::operation::{Change, Executed, StoreOutcome, sibling_of};
 use crate::store::record::{each_intact, each_record, newest};
 use crate::store::replicated::{CLEARED, DELETED, PreviousRecord, Registry, ReplicatedKeyspace, UNTIDY};
 use esker::{Commit, Durability, ReadOptions, Slice, WriteOptions};
@@ -77,22 +78,17 @@ impl Records {
         let mut stripe = self.stripes.lock_key(key);
         let (before, mut set) = replicated.read_previous(&stripe.storage_key)?;
         let mode = replicated.definition.mode;
-        let rewritten = seen.and_then(Context::read_of_rewrite);
-        let is_needless = rewritten.as_ref().is_some_and(|read| {
+        let rewritten = seen.filter(|seen| seen.purpose() == Purpose::Rewrite);
+        let is_needless = rewritten.is_some_and(|read| {
             set.has_replaced(read, mode) || change == Change::Delete && set.is_deleted_for(read)
         });
-        let (truncated, context) = match rewritten.as_ref().or(seen) {
+        let (truncated, context) = match seen {
             // The write that has replaced the value goes to the replicas instead.
             Some(read) if is_needless => {
                 replicated.fill_bodies(&stripe.storage_key, &mut set, &ReadOptions::new())?;
-                (0, read.clone())
+                (0, read.clone().with_purpose(Purpose::Update))
             }
-            None => {
-                let truncated =
-                    self.replace_all(&replicated, &mut set, change, wall_millis, Engine::submit)?;
-                (truncated, Context::from(set.clock().clone()))
-            }
-            Some(seen) => {
+            Some(seen) if seen.purpose() != Purpose::Overwrite => {
                 self.check_siblings(&set, seen, mode)?;
                 // In last-write-wins mode the new version is the latest, so no other sibling stays.
                 let stays = |old: &&Sibling| mode == ConflictMode::Causal && !seen.covers(old.dot);
@@ -107,6 +103,14 @@ impl Records {
                 set.put(seen, sibling_of(change, dot), mode);
                 let context = set.context_after_write(dot);
                 (self.bound_clock(&replicated, &mut set)?, context)
+            }
+            _ => {
+                if let Some(seen) = seen {
+                    set.join(&SiblingSet::from_parts(seen.clock().clone(), Vec::new()), mode);
+                }
+                let truncated =
+                    self.replace_all(&replicated, &mut set, change, wall_millis, Engine::submit)?;
+                (truncated, Context::from(set.clock().clone()))
             }
         };
         self.author.note_written(layout::token(&stripe.storage_key));
@@ -181,11 +185,15 @@ impl Records {
         let replicated = self.keyspaces.for_key(id, key)?;
         self.check_foreign(other, wall_millis)?;
         let mut stripe = self.stripes.lock_key(key);
-        let Some((before, set)) = replicated.read_joined(&stripe.storage_key, other)? else {
+        let (before, held) = replicated.read_previous(&stripe.storage_key)?;
+        let unseen = without_vote(&held).unseen_by(other, replicated.definition.mode);
+        let Some((before, set)) = replicated.join_previous(&stripe.storage_key, before, held, other) else {
             drop(stripe);
-            return joined(false, self.engine.barrier(durability)?);
+            let commit = self.engine.barrier(durability)?;
+            return Ok((StoreOutcome::Joined { changed: false, unseen }, Some(commit)));
         };
-        joined(true, self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?)
+        let commit = self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?;
+        Ok((StoreOutcome::Joined { changed: true, unseen }, Some(commit)))
     }
 
     /// Validates a sibling set from another store. Fails if a counter is too far in the future, or if the

@@ -111,8 +111,19 @@ impl ReplicatedKeyspace {
         storage_key: &[u8],
         other: &SiblingSet,
     ) -> Result<Option<(PreviousRecord, SiblingSet)>> {
+        let (before, set) = self.read_previous(storage_key)?;
+        Ok(self.join_previous(storage_key, before, set, other))
+    }
+
+    /// Like [`read_joined`](Self::read_joined), for a record that was already read.
+    pub(crate) fn join_previous(
+        &self,
+        storage_key: &[u8],
+        mut before: PreviousRecord,
+        mut set: SiblingSet,
+        other: &SiblingSet,
+    ) -> Option<(PreviousRecord, SiblingSet)> {
         let other = &*without_vote(other);
-        let (mut before, mut set) = self.read_previous(storage_key)?;
         // A repair of the engine may have lost the bytes of a value, but not the record that refers to it. If
         // `other` has the bytes, they are written again.
         let brought = other.siblings().iter().filter(|sibling| sibling.bytes().is_some());
@@ -120,7 +131,7 @@ impl ReplicatedKeyspace {
         let lost: Vec<Dot> = brought.map(|sibling| sibling.dot).filter(is_lost).collect();
         before.separate.retain(|dot| !lost.contains(dot));
         let has_changed = set.join(other, self.definition.mode);
-        Ok((has_changed || !lost.is_empty()).then_some((before, set)))
+        (has_changed || !lost.is_empty()).then_some((before, set))
     }
 
     /// Like [`read_joined`](Self::read_joined), for a key that is known to have no record.

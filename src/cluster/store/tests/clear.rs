@@ -21,7 +21,7 @@ fn look(store: &Store) -> VectorClock {
 fn clear(store: &Store, clock: &VectorClock) -> bool {
     let operation = StoreOperation::Clear { keyspace: CAUSAL, clock: clock.clone(), wall_millis: NOW };
     match store.execute(operation).0 {
-        StoreOutcome::Joined { changed } => changed,
+        StoreOutcome::Joined { changed, .. } => changed,
         other => panic!("{other:?}"),
     }
 }

@@ -13,7 +13,7 @@ fn try_heal(store: &Store, key: &str, set: &SiblingSet) -> StoreOutcome {
 
 pub(super) fn heal(store: &Store, key: &str, set: &SiblingSet) -> bool {
     match try_heal(store, key, set) {
-        StoreOutcome::Joined { changed } => changed,
+        StoreOutcome::Joined { changed, .. } => changed,
         other => panic!("{other:?}"),
     }
 }

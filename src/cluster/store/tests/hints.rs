@@ -75,9 +75,9 @@ fn a_copy_for_another_replica_is_separate_from_the_own_record() {
     assert_eq!(values(&set_of(second)), ["a value longer than what lies inline", "beside"]);
     let foreign = create_version(&open(&SimEnv::new(), 2), "k", put("foreign"), None);
     let (outcome, commit) = try_join(&store, "k", &foreign, Copy::For(TARGET));
-    assert!(matches!(outcome, StoreOutcome::Joined { changed: true }) && commit.is_some());
+    assert!(matches!(outcome, StoreOutcome::Joined { changed: true, .. }) && commit.is_some());
     let (outcome, commit) = try_join(&store, "k", &foreign, Copy::For(TARGET));
-    assert!(matches!(outcome, StoreOutcome::Joined { changed: false }) && commit.is_some());
+    assert!(matches!(outcome, StoreOutcome::Joined { changed: false, .. }) && commit.is_some());
     create_version(&store, "k", put("own"), None);
     mark(&store, TARGET, "k");
     let listed = list(&store, TARGET, None, 10);

@@ -158,7 +158,7 @@ fn a_clock_that_was_days_ahead_can_be_corrected() {
             let (key, set, copy) = (Slice::from(key), set.clone(), Copy::Own);
             let (durability, wall_millis) = (Durability::Synced, NOW);
             let join = StoreOperation::Join { keyspace, key, set, copy, durability, wall_millis };
-            assert!(matches!(store.execute(join).0, StoreOutcome::Joined { changed: true }));
+            assert!(matches!(store.execute(join).0, StoreOutcome::Joined { changed: true, .. }));
         };
         learn(&other, "old", &future_clock);
         for store in [&store, &other] {

@@ -117,7 +117,7 @@ pub(super) fn try_join(
 
 pub(super) fn join(store: &Store, key: &str, set: &SiblingSet) -> bool {
     match try_join(store, key, set, Copy::Own).0 {
-        StoreOutcome::Joined { changed } => changed,
+        StoreOutcome::Joined { changed, .. } => changed,
         other => panic!("{other:?}"),
     }
 }

@@ -143,7 +143,7 @@ fn an_unchanged_join_waits_for_the_earlier_write() {
     settle(&store);
     let (_, first) = try_join(&store, "k", &set, Copy::Own);
     let (outcome, again) = try_join(&store, "k", &set, Copy::Own);
-    assert!(matches!(outcome, StoreOutcome::Joined { changed: false }));
+    assert!(matches!(outcome, StoreOutcome::Joined { changed: false, .. }));
     assert!(first.unwrap().poll().is_none());
     let again = again.unwrap();
     assert!(again.poll().is_none(), "the write that it rests on is not durable");

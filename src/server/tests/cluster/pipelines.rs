@@ -2,7 +2,10 @@
 
 use super::cluster::Cluster;
 use super::connection::{Answer, request};
+use super::process::Process;
 use esker::random::Random;
+use esker_cluster::causality::Context;
+use esker_cluster::formation::DEFAULT_KEYSPACE;
 use esker_test_depth::by_depth;
 use std::time::Duration;
 
@@ -120,25 +123,67 @@ fn ready_replies_do_not_wait_for_slow_ones() {
     assert_eq!(cluster.nodes[1].say("SET d 4").unwrap(), Answer::Word("OK".to_owned()));
 }
 
-/// The first write waits for a suspended node. The commands behind it need only the node of their client.
+/// Sends all `commands` at once, and returns the text of each answer.
+fn pipeline(node: &Process, commands: impl Iterator<Item = String>) -> Vec<String> {
+    let encode = |line: String| request(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    let requests: Vec<Vec<u8>> = commands.map(encode).collect();
+    let mut connection = node.connect().unwrap();
+    connection.send(&requests.concat()).unwrap();
+    requests.iter().map(|_| connection.answer().unwrap().text()).collect()
+}
+
+/// `DEL` reads a quorum before it writes, so a `SET` that ran beside it would be stored first. The counters
+/// of one coordinator show the order of its writes.
 #[test]
 fn commands_with_one_hash_tag_keep_their_order() {
-    let mut cluster = Cluster::start_with(2, &["--level=ONE", "--request-timeout=60s"]);
+    let mut cluster = Cluster::start(2);
+    assert_eq!(cluster.nodes[0].say("SET {order}:draft 1").unwrap().text(), "OK");
+    cluster.heal();
+    let commands = ["DEL {order}:draft", "SET {order}:state complete"].map(str::to_owned);
+    assert_eq!(pipeline(&cluster.nodes[0], commands.into_iter()), ["1", "OK"]);
+    let counter_of = |key: &str| {
+        let answer = cluster.nodes[0].say(&format!("EK.GET {key}")).unwrap().text();
+        let text = answer.split(' ').next().unwrap();
+        Context::from_text(text, DEFAULT_KEYSPACE.context_key(key.as_bytes())).unwrap().clock().max_counter()
+    };
+    assert!(counter_of("{order}:draft") < counter_of("{order}:state"));
+}
+
+/// The node that has the hints is down, so the restarted node lacks the old values when it takes the new
+/// ones.
+#[test]
+fn an_expiry_uncovers_no_value_that_the_coordinator_had_missed() {
+    let mut cluster = Cluster::start(3);
     assert_eq!(cluster.nodes[0].say("SET begin 1").unwrap().text(), "OK");
     cluster.heal();
-    let mut connection = cluster.nodes[0].connect().unwrap();
-    let mut bytes = request(&[b"EK.SET", b"{order}:items", b"3", b"LEVEL", b"ALL"]);
-    bytes.extend(request(&[b"SET", b"other", b"1"]));
-    bytes.extend(request(&[b"SET", b"{order}:state", b"complete"]));
-    cluster.nodes[1].signal("STOP");
-    connection.send(&bytes).unwrap();
-    cluster.nodes[0]
-        .until("take the key without the tag", |node| node.say("GET other").unwrap().text() == "1");
-    let early = cluster.nodes[0].say("GET {order}:state").unwrap();
-    cluster.nodes[1].signal("CONT");
-    assert_eq!(early, Answer::Nothing);
-    for _ in 0..3 {
-        assert!(!matches!(connection.answer().unwrap(), Answer::Error(_)));
-    }
-    assert_eq!(connection.say("GET {order}:state").unwrap().text(), "complete");
+    let keys = || (0..200).map(|number| format!("key{number}"));
+    let all_are =
+        |answers: Vec<String>, wanted| assert!(answers.iter().all(|is| is == wanted), "{answers:?}");
+    cluster.nodes[2].kill();
+    all_are(pipeline(&cluster.nodes[0], keys().map(|key| format!("SET {key} old"))), "OK");
+    cluster.nodes[0].kill();
+    cluster.restart(2);
+    cluster.nodes[2].until("take writes", |node| node.say("SET begin 2").unwrap().text() == "OK");
+    cluster.nodes[2].until("answer reads", |node| node.say("GET begin").unwrap().text() == "2");
+    all_are(pipeline(&cluster.nodes[2], keys().map(|key| format!("SET {key} new PX 1"))), "OK");
+    let last = format!("EXISTS {}", keys().collect::<Vec<_>>().join(" "));
+    cluster.nodes[1].until("see all keys expire", |node| node.say(&last).unwrap().text() == "0");
+}
+
+#[test]
+fn overlapping_writes_through_all_nodes_succeed_and_leave_a_value() {
+    let mut cluster = Cluster::start(3);
+    assert_eq!(cluster.nodes[0].say("SET hot first").unwrap().text(), "OK");
+    cluster.heal();
+    std::thread::scope(|scope| {
+        for node in cluster.nodes.iter().cycle().take(12) {
+            let mut connection = node.connect().unwrap();
+            scope.spawn(move || {
+                for _ in 0..by_depth(30, 300) {
+                    assert_eq!(connection.say("SET hot later").unwrap().text(), "OK");
+                    assert_eq!(connection.say("GET hot").unwrap().text(), "later");
+                }
+            });
+        }
+    });
 }

@@ -46,3 +46,15 @@ fn a_token_stays_short_through_any_number_of_coordinators() {
         assert_eq!(answer.split(' ').skip(2).collect::<Vec<_>>(), ["2"], "key {key}");
     }
 }
+
+#[test]
+fn a_write_without_a_context_replaces_what_its_session_has_not_seen() {
+    let cluster = Cluster::start(2);
+    let mut connection = cluster.nodes[0].connect().unwrap();
+    let answer = connection.say("EK.SET key first SESSION 0").unwrap().text();
+    let token = answer.split(' ').next().unwrap();
+    assert_eq!(cluster.nodes[1].say("SET key other").unwrap().text(), "OK");
+    connection.say(&format!("EK.SET key last SESSION {token}")).unwrap();
+    let values = connection.say("EK.GET key").unwrap().text();
+    assert_eq!(values.split(' ').skip(1).collect::<Vec<_>>(), ["last"]);
+}
