@@ -434,7 +434,9 @@ impl Error {
     pub(crate) fn damaged_table(&self) -> Option<&Path> {
         match self {
             _ if self.is_shortage() => None,
-            Error::Corruption { path, .. } | Error::Io { path, action: READ_TABLE, .. } => Some(path),
+            Error::Corruption { path, .. }
+            | Error::MissingFile { path, .. }
+            | Error::Io { path, action: READ_TABLE, .. } => Some(path),
             _ => None,
         }
     }

@@ -324,8 +324,10 @@ pub struct KeyspaceOptions {
     /// Whether the store stays writable if a compaction meets a damaged table of the keyspace. Later
     /// compactions then skip the table until the caller gives up its damaged entries; see
     /// [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables). Until then, reads may have more
-    /// runs to search. Meant for keyspaces whose data has copies elsewhere. Default false: the store becomes
-    /// read-only. Not recorded. It can be switched on while the store is open, but not off.
+    /// runs to search. The store also opens for writing if such a table is missing or has a wrong length.
+    /// Reads of its keys fail then. Meant for keyspaces whose data has copies elsewhere. Default false: the
+    /// store becomes read-only, or does not open. Not recorded. It can be switched on while the store is
+    /// open, but not off.
     pub keep_unreadable: bool,
     pub(crate) fifo_tables: Option<FifoTables>,
     /// Records which setters were called, even if they set the default value.

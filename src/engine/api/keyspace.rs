@@ -543,7 +543,7 @@ impl Keyspace {
             if Arc::ptr_eq(&state, &keyspace.read_state()) {
                 let all = Reach::Within(&Bounds::all());
                 let seqno = self.seqno_to_read(&state, all, seqno, &ReadOptions::default())?;
-                return View::new(state, seqno, keyspace.record_and_options().0.collector.as_deref());
+                return View::new(state, seqno, &keyspace);
             }
         }
     }

@@ -3,6 +3,7 @@
 use crate::Slice;
 use crate::entry::{Entry, is_operand};
 use crate::error::Result;
+use crate::keyspaces::KeyspaceState;
 use crate::memtable::MemtableCursor;
 use crate::read::ReadState;
 use esker_table::{Found, SeqNo};
@@ -59,18 +60,23 @@ pub struct TableInfo {
     /// The sequence number of all its entries, if the table was ingested. The collector saw the sequence
     /// number 0 for these entries.
     pub seqno: Option<u64>,
-    /// The bytes that the keyspace's collector stored in it. `None` if there is no collector, or if the table
-    /// was written without it.
+    /// The bytes that the keyspace's collector stored in it. `None` if there is no collector, if the table
+    /// was written without it, or if it is [unreadable](crate::Keyspace::unreadable_tables) and cannot be
+    /// opened.
     pub collected: Option<Vec<u8>>,
 }
 
 impl View {
-    pub(crate) fn new(state: Arc<ReadState>, seqno: SeqNo, collector: Option<&str>) -> Result<View> {
+    pub(crate) fn new(state: Arc<ReadState>, seqno: SeqNo, keyspace: &KeyspaceState) -> Result<View> {
+        let (record, _) = keyspace.record_and_options();
         let mut tables = Vec::new();
         for (level, slot) in state.slots() {
             let meta = slot.meta();
-            let collected = match collector {
-                Some(name) => slot.table()?.collected(name).map(<[u8]>::to_vec),
+            let collected = match &record.collector {
+                Some(name) => match slot.table() {
+                    Err(_) if keyspace.unreadable.has(meta.number) => None,
+                    table => table?.collected(name).map(<[u8]>::to_vec),
+                },
                 None => None,
             };
             tables.push(TableInfo {

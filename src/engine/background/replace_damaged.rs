@@ -12,6 +12,7 @@ use crate::store::Core;
 use crate::value_tables::Moves;
 use esker_table::Fragments;
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 /// Replaces a table by a new one with its intact entries. Returns `false` if that must be tried again later.
@@ -45,17 +46,19 @@ fn salvage_of(
     table: &Arc<FileMeta>,
     scratch: &Scratch,
 ) -> Option<Salvaged> {
+    let nothing = || Salvaged {
+        entries: Sorted::InMemory(Vec::new()),
+        tombstones: Fragments::new(table.kept_tombstones.iter().cloned()),
+    };
     match try_to_salvage(core, table, scratch) {
         Ok(salvaged) => Some(salvaged),
         Err(error) if error.is_shortage() || scratch.has_failed() => {
             keyspace.unreadable.pause(table.number, core.store.env.monotonic());
             None
         }
+        Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Some(nothing()),
         Err(_) if keyspace.unreadable.may_try_again(table.number, core.store.env.monotonic()) => None,
-        Err(_) => Some(Salvaged {
-            entries: Sorted::InMemory(Vec::new()),
-            tombstones: Fragments::new(table.kept_tombstones.iter().cloned()),
-        }),
+        Err(_) => Some(nothing()),
     }
 }
 

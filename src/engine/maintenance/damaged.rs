@@ -20,7 +20,8 @@ pub struct UnreadableTable {
 /// # Handle damaged tables
 impl Keyspace {
     /// The damaged tables that compactions or [scrubbing](crate::Db::set_scrubbing) have met since the store
-    /// was opened. They are not compacted. Reads return what is intact in them, and an error for the rest.
+    /// was opened, and those that it was opened without. They are not compacted. Reads return what is intact
+    /// in them, and an error for the rest.
     ///
     /// Compactions add none unless
     /// [`KeyspaceOptions::keep_unreadable`](crate::KeyspaceOptions::keep_unreadable) is set, or the table is

@@ -1,6 +1,7 @@
 //! [`Inventory`]: compares the files in a store's directory with those that its state needs.
 
 use super::data_file::DataFile;
+use super::edit::{KeyspaceId, KeyspaceRecord};
 use super::state::StoreState;
 use crate::encryption::Keys;
 use crate::fs::Env;
@@ -21,6 +22,17 @@ pub(super) fn check_len(env: &dyn Env, dir: &Path, name: FileName, file: DataFil
     Ok(())
 }
 
+/// Tells whether a keyspace may be opened with [lost tables](LostTable).
+pub(crate) type MayLoseTables<'a> = &'a dyn Fn(&KeyspaceRecord) -> bool;
+
+/// A table whose file is missing, or has another length than the MANIFEST records.
+#[derive(Debug)]
+pub(crate) struct LostTable {
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) number: u64,
+    pub(crate) error: Error,
+}
+
 /// The files of a store, to be compared with its state.
 pub(super) struct Inventory<'a> {
     pub(super) env: &'a dyn Env,
@@ -31,17 +43,30 @@ pub(super) struct Inventory<'a> {
 }
 
 impl Inventory<'_> {
-    /// Checks that all files that `state` needs exist, and that `state` knows every table and every non-empty
-    /// log segment in the directory. Returns the files that still have their temporary names.
-    pub(super) fn check<'s>(&self, state: &'s StoreState) -> Result<Vec<DataFile<'s>>> {
-        let mut tmp = Vec::new();
-        for file in state.files() {
-            let name = file.name_among(self.names);
-            check_len(self.env, self.dir, name, file)?;
-            if name != file.name() {
-                tmp.push(file);
+    /// Checks that all tables of `state` exist with their recorded lengths. Returns those that do not, if
+    /// their keyspaces `may_lose` them.
+    pub(super) fn lost_tables(
+        &self,
+        state: &StoreState,
+        may_lose: MayLoseTables<'_>,
+    ) -> Result<Vec<LostTable>> {
+        let mut lost = Vec::new();
+        for (&id, keyspace) in &state.keyspaces {
+            for file in keyspace.version.files() {
+                match check_len(self.env, self.dir, file.name_among(self.names), file) {
+                    Err(error) if error.is_corruption() && may_lose(&keyspace.record) => {
+                        lost.push(LostTable { keyspace: id, number: file.number(), error });
+                    }
+                    checked => checked?,
+                }
             }
         }
+        Ok(lost)
+    }
+
+    /// Checks that the log segments that `state` needs exist, and that `state` knows every table and every
+    /// non-empty log segment in the directory. Returns the files that still have their temporary names.
+    pub(super) fn check<'s>(&self, state: &'s StoreState) -> Result<Vec<DataFile<'s>>> {
         for (number, which) in [(state.oldest_wal, "oldest"), (state.newest_wal, "newest")] {
             if number != 0 && !self.names.contains(&FileName::Wal(number)) {
                 return Err(Error::MissingFile {
@@ -61,7 +86,7 @@ impl Inventory<'_> {
                 return Err(Error::corruption(self.manifest, at, what));
             }
         }
-        Ok(tmp)
+        Ok(state.files().filter(|file| file.name_among(self.names) != file.name()).collect())
     }
 
     /// Whether a log segment has a record. Records are written only after a durable edit names the segment.

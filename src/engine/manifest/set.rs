@@ -22,7 +22,7 @@ use super::bypassed::Bypassed;
 use super::data_file::DataFile;
 use super::edit::{KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, Reclaim};
-use super::inventory::{Inventory, check_len};
+use super::inventory::{Inventory, LostTable, MayLoseTables, check_len};
 use super::log::{self, FIRST_MANIFEST, Loaded, Manifest};
 use super::state::StoreState;
 use super::version::Version;
@@ -60,6 +60,8 @@ pub(crate) struct LoadReport {
     /// Files that nothing needs: to be [removed](VersionSet::remove_debris) once all of recovery has
     /// succeeded.
     pub(crate) debris: Vec<FileName>,
+    /// Empty unless the caller has [allowed](VersionSet::load_despite_losses) them.
+    pub(crate) lost_tables: Vec<LostTable>,
 }
 
 /// The state of the store, and the only way to change it.
@@ -165,6 +167,18 @@ impl VersionSet {
         recovery: Recovery,
         read_only: bool,
     ) -> Result<(VersionSet, LoadReport)> {
+        VersionSet::load_despite_losses(env, dir, keys, recovery, read_only, &|_| false)
+    }
+
+    /// Like [`load`](VersionSet::load), but only reports the lost tables of keyspaces that `may_lose` them.
+    pub(crate) fn load_despite_losses(
+        env: Arc<dyn Env>,
+        dir: &Path,
+        keys: &Keys,
+        recovery: Recovery,
+        read_only: bool,
+        may_lose: MayLoseTables<'_>,
+    ) -> Result<(VersionSet, LoadReport)> {
         let reclaim: Arc<Reclaim> = Arc::default();
         // Read first, so that a writer in another process cannot make it newer than the loaded MANIFEST.
         let limits = Bypassed::read(&*env, dir, keys).unwrap_or_default().limits;
@@ -181,7 +195,7 @@ impl VersionSet {
             let what = "it has lost an edit, as its second copy shows; run `esker repair`";
             return Err(Error::corruption(&loaded.path, loaded.offset, what));
         }
-        VersionSet::from_loaded(env, dir, keys, loaded, reclaim)
+        VersionSet::from_loaded(env, dir, keys, loaded, reclaim, may_lose)
     }
 
     /// Like [`load`](VersionSet::load), but reads only the edits that this set lacks. It must be read-only,
@@ -198,7 +212,7 @@ impl VersionSet {
             recovery,
             &reclaim,
         )?;
-        VersionSet::from_loaded(self.env.clone(), &self.dir, &self.keys, loaded, reclaim)
+        VersionSet::from_loaded(self.env.clone(), &self.dir, &self.keys, loaded, reclaim, &|_| false)
     }
 
     /// Compares a loaded state with the existing files.
@@ -208,6 +222,7 @@ impl VersionSet {
         keys: &Keys,
         mut loaded: Loaded,
         reclaim: Arc<Reclaim>,
+        may_lose: MayLoseTables<'_>,
     ) -> Result<(VersionSet, LoadReport)> {
         // An authentic MANIFEST from before the store was wholly encrypted would vouch for forged tables.
         if !keys.allow_plain() && loaded.state.files().any(|DataFile::Table(table)| table.key() == PLAIN) {
@@ -217,6 +232,7 @@ impl VersionSet {
         let names = env.read_dir(dir).map_err(|e| Error::io(dir, "list", e))?;
         let names: BTreeSet<FileName> = names.iter().filter_map(|name| FileName::parse(name)).collect();
         let found = Inventory { env: &*env, dir, keys, names: &names, manifest: &loaded.path };
+        let lost_tables = found.lost_tables(&loaded.state, may_lose)?;
         let unpublished = found.check(&loaded.state)?;
         let rolled_forward: Vec<u64> = unpublished.iter().map(|file| file.number()).collect();
         let debris = found.debris(&loaded.state, loaded.number);
@@ -225,7 +241,8 @@ impl VersionSet {
         let set = VersionSet::new(env, dir, keys, Log::Loaded(loaded.number, loaded.offset), loaded.state);
         let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
         set.next_file.fetch_max(highest + 1, Ordering::AcqRel);
-        let report = LoadReport { manifest: loaded.path, end: loaded.end, rolled_forward, debris };
+        let report =
+            LoadReport { manifest: loaded.path, end: loaded.end, rolled_forward, debris, lost_tables };
         Ok((VersionSet { reclaim, left_tmp: Mutex::new(left_tmp), ..set }, report))
     }
 

@@ -27,7 +27,7 @@ impl ReadState {
     ) -> VisibleCursor {
         let snapshot = point.seqno;
         let mut sources = Vec::with_capacity(1 + self.sealed.len() + self.runs.len());
-        let mut tombstones = ScanTombstones::new(snapshot);
+        let mut tombstones = ScanTombstones::new(snapshot, options.skip_damaged);
         for memtable in self.memtables() {
             if memtable.is_empty() {
                 continue;

@@ -32,6 +32,8 @@ pub(crate) struct Cover {
 pub(crate) struct ScanTombstones {
     sets: Vec<TombstoneSet>,
     snapshot: SeqNo,
+    /// Whether the scan goes on without the tombstones of damaged tables.
+    skips_damage: bool,
     /// Whether `span` and `cover` are set.
     known: bool,
     span: KeySpan,
@@ -86,8 +88,8 @@ impl KeySpan {
 
 impl ScanTombstones {
     /// Creates an empty set for a scan at `snapshot`.
-    pub(crate) fn new(snapshot: SeqNo) -> ScanTombstones {
-        ScanTombstones { snapshot, ..ScanTombstones::default() }
+    pub(crate) fn new(snapshot: SeqNo, skips_damage: bool) -> ScanTombstones {
+        ScanTombstones { snapshot, skips_damage, ..ScanTombstones::default() }
     }
 
     /// Adds range deletes of a memtable. Those that the memtable gains later are invisible to this scan.
@@ -178,9 +180,11 @@ impl ScanTombstones {
         for (number, set) in self.sets.iter().enumerate() {
             let interval = match &set.content {
                 SetContent::Memtable(index) => index.interval(user_key, self.snapshot),
-                SetContent::Level(view) => match table_fragments(view, user_key, &mut self.span)? {
-                    Some(fragments) => interval_of(fragments.span_at(user_key), self.snapshot),
-                    None => continue,
+                SetContent::Level(view) => match table_fragments(view, user_key, &mut self.span) {
+                    Ok(Some(fragments)) => interval_of(fragments.span_at(user_key), self.snapshot),
+                    Ok(None) => continue,
+                    Err(error) if self.skips_damage && error.is_corruption() => continue,
+                    Err(error) => return Err(error),
                 },
             };
             interval.start.into_iter().for_each(|start| self.span.start_at_least(start));

@@ -4,7 +4,8 @@
 //!
 //! 1. Open and lock the directory. From then on, all files are looked up relative to the open directory.
 //! 2. Unwrap the keys, if the store is encrypted. Read CURRENT and the MANIFEST that it names. Check that all
-//!    tables and the oldest and newest log segments exist.
+//!    tables and the oldest and newest log segments exist. A keyspace that keeps unreadable tables may lack
+//!    some.
 //! 3. Replay the log into memtables, except for entries that tables already have.
 //! 4. Unless the store is opened read-only: remove the files that are not needed, because they may have
 //!    filled the disk. Then cut the torn tail, write a new MANIFEST, and begin a new log segment.
@@ -102,8 +103,11 @@ fn load(mut settings: Settings, dir: &Path, exists: bool, access: Access) -> Res
         let master = settings.master_key.as_ref();
         let keys = key_file::load(&*settings.env, dir, master, settings.encrypts_existing)?;
         key_file::refuse_plain(dir, keys.keyring().as_deref(), settings.encrypts_existing)?;
+        let (env, read_only) = (settings.env.clone(), settings.read_only);
+        // Only a writer can replace a lost table.
+        let may_lose = |record: &_| !read_only && recorded::keeps_unreadable(&settings, &registry, record);
         let (set, report) =
-            VersionSet::load(settings.env.clone(), dir, &keys, settings.recovery, settings.read_only)?;
+            VersionSet::load_despite_losses(env, dir, &keys, settings.recovery, read_only, &may_lose)?;
         if set.with_state(|state| state.keyspaces.values().all(|k| k.record.name != DEFAULT_KEYSPACE_NAME)) {
             let what = format!("it knows no keyspace `{DEFAULT_KEYSPACE_NAME}`, which every store has");
             return Err(Error::corruption(&report.manifest, 0, what));
@@ -179,6 +183,9 @@ fn assemble(
     let caches = caches(&settings, dir, &set.keys, id, &registry, &metrics);
     let mut recovered = Recovered::new(&settings);
     recovered.take_keyspaces(dir, &settings, &registry, &set, &caches.tables)?;
+    if let Some(loaded) = &loaded {
+        recovered.note_lost_tables(loaded);
+    }
     let replay = recovered.replay(env, dir, &settings, &set)?;
     let mut report = recovery_report(loaded.as_ref(), &replay);
     report.repaired = set.with_state(|state| state.repaired);

@@ -93,6 +93,16 @@ impl Given {
     }
 }
 
+/// Whether `settings` give this keyspace [`KeyspaceOptions::keep_unreadable`].
+pub(super) fn keeps_unreadable(
+    settings: &Settings,
+    registry: &FormatRegistry,
+    record: &KeyspaceRecord,
+) -> bool {
+    let given = Given::by(settings, registry, &record.name, Some(record));
+    given.is_ok_and(|(Given::Own(options) | Given::Defaults(options))| options.keep_unreadable)
+}
+
 /// Removes the defaults that [`KeyspaceOptions::check`] would refuse beside the options of this keyspace.
 fn remove_conflicts(defaults: &mut KeyspaceOptions, record: &KeyspaceRecord) {
     defaults.ttl.take_if(|_| record.fold.is_some());

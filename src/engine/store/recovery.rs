@@ -181,6 +181,13 @@ impl Recovered {
         Ok(())
     }
 
+    /// Counts the lost tables as unreadable, before any compaction can pick them.
+    pub(super) fn note_lost_tables(&self, loaded: &LoadReport) {
+        for lost in &loaded.lost_tables {
+            self.keyspaces[&lost.keyspace].state.unreadable.add(lost.number, &lost.error);
+        }
+    }
+
     /// Replays the records that no earlier call has replayed.
     pub(super) fn replay(
         &mut self,

@@ -3,7 +3,7 @@
 
 use super::STORE;
 use esker::testing::SimEnv;
-use esker::{CompactionStrategy, Db, Durability, Error, KeyspaceOptions, WriteBatch};
+use esker::{CompactionStrategy, Db, Durability, Env as _, Error, KeyspaceOptions, WriteBatch};
 use std::sync::Arc;
 
 const KEYS: u32 = 400;
@@ -141,4 +141,58 @@ fn without_the_option_the_store_becomes_read_only() {
     assert!(matches!(written, Err(Error::Corruption { .. })), "{written:?}");
     assert!(matches!(db.put("k", "v"), Err(Error::ReadOnly { .. })));
     assert_eq!(db.unreadable_tables(), []);
+}
+
+/// A store whose newer table is missing or `is_short`. That table has overwritten every second key, and
+/// deleted a range.
+fn with_lost_table(is_short: bool) -> SimEnv {
+    let env = SimEnv::new();
+    let db = open(&env, false);
+    db.pause_compaction().unwrap();
+    write(&db, 0..KEYS, "old").unwrap();
+    db.delete_range(key(1)..key(2)).unwrap();
+    write(&db, (0..KEYS / 2).step_by(2), "lost").unwrap();
+    db.close().unwrap();
+    let tables = env.files().into_iter().filter(|(path, _)| path.ends_with(".sst"));
+    let (path, len) = tables.max().unwrap();
+    if is_short {
+        let bytes = env.read_file(&path).unwrap();
+        env.write_file(&path, &bytes[..len as usize / 2]).unwrap();
+    } else {
+        env.remove_file(path.as_ref()).unwrap();
+    }
+    env
+}
+
+#[test]
+fn only_a_writer_that_keeps_unreadable_tables_opens_without_one() {
+    for is_short in [false, true] {
+        let env = with_lost_table(is_short);
+        let builder = || Db::builder().env(Arc::new(env.clone()));
+        let keeping = KeyspaceOptions::new().keep_unreadable(true);
+        for refusing in [builder(), builder().keyspace_defaults(keeping).read_only(true)] {
+            assert!(refusing.open(STORE).unwrap_err().is_corruption());
+        }
+        assert_eq!(open(&env, true).unreadable_tables().len(), 1);
+    }
+}
+
+#[test]
+fn the_keys_of_a_lost_table_fail_until_it_is_given_up() {
+    for is_short in [false, true] {
+        let db = open(&with_lost_table(is_short), true);
+        write(&db, 4..5, "copied").unwrap();
+        step(&db);
+        assert!(db.get(key(2)).is_err() && db.get(key(3)).is_err());
+        assert_eq!(db.get(key(4)).unwrap().unwrap(), "copied4");
+        assert_eq!(db.get(key(300)).unwrap().unwrap(), "old300");
+        assert!(db.range(..).any(|entry| entry.is_err()));
+        let listed = db.snapshot().readable_in(&db, ..).filter(Result::is_ok).count();
+        assert_eq!(listed, KEYS as usize);
+        db.give_up_unreadable(db.unreadable_tables()[0].number);
+        step(&db);
+        assert_eq!(db.unreadable_tables(), []);
+        assert_eq!(db.get(key(3)).unwrap().unwrap(), "old3");
+        assert!(db.verify().unwrap().is_intact());
+    }
 }
