@@ -210,7 +210,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/store/replicated", "cleared options survey < key_count pages registry size"),
     ("src/cluster/store/keys", "batch < ingest stripes"),
     ("src/cluster/store/hints", "hint_record < usage"),
-    ("src/cluster/store/damage", "gaps healing < mending"),
+    ("src/cluster/store/damage", "gaps healing opening pass < bodies heads < mending"),
     (
         "src/redis",
         "error_reply numbers < args reply value < keyspace scripts < collection plain < execution < \

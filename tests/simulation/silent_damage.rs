@@ -1,7 +1,7 @@
 //! Damage in tables that no client reads and no compaction meets. Scrubbing must find it. A copy must not
 //! turn it into missing keys.
 
-use crate::history::{Loss, MachineId};
+use crate::history::{Loss, MachineId, OpId};
 use crate::plan::{Focus, MachinePlan, NetworkPlan, Plan};
 use crate::schedule::PATIENCE;
 use crate::trace::TraceMode;
@@ -13,33 +13,46 @@ use esker_cluster::request::{Level, Operation, Request};
 use esker_cluster::store::{Change, Store, StoreOperation, StoreOutcome};
 use std::time::Duration;
 
-const KEYS: usize = 100;
+pub(crate) const KEYS: usize = 100;
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A cluster with all keys in tables. `late` further machines have not started.
-pub(crate) fn filled(seed: u64, members: usize, late: usize, replicas: u8) -> World {
+/// A plan with equal machines, of which `late` ones do not start with the others.
+pub(crate) fn plan(seed: u64, members: usize, late: usize, replicas: u8) -> Plan {
     let machine = MachinePlan { dc: "dc1".into(), zone: "z0".into(), weight: 1, skew_millis: 0, slowness: 1 };
     let drawn = Plan::with(seed, Focus::Everything, None);
     let network = NetworkPlan { late: 0, lost: 0, damaged: 0, ..drawn.network };
     let machines = vec![machine; members + late];
-    let plan = Plan { machines, late, replicas, network, hot_keys: KEYS, cold_keys: 0, ..drawn };
-    let mut world = World::new(plan, TraceMode::Nothing);
+    Plan { machines, late, replicas, network, hot_keys: KEYS, cold_keys: 0, ..drawn }
+}
+
+/// A cluster with all keys in tables. `late` further machines have not started.
+pub(crate) fn filled(seed: u64, members: usize, late: usize, replicas: u8) -> World {
+    let mut world = World::new(plan(seed, members, late, replicas), TraceMode::Nothing);
     assert!(world.form());
-    for index in 0..KEYS {
-        let is_written = (0..10).any(|_| write(&mut world, index));
-        assert!(is_written, "seed {seed}");
-    }
-    (0..members).for_each(|machine| store(&world, machine).db().flush().unwrap());
+    fill(&mut world, members);
     world
 }
 
+pub(crate) fn fill(world: &mut World, members: usize) {
+    for index in 0..KEYS {
+        let is_written = (0..10).any(|_| write(world, index));
+        assert!(is_written, "seed {}", world.plan.seed);
+    }
+    (0..members).for_each(|machine| store(world, machine).db().flush().unwrap());
+}
+
 pub(crate) fn write(world: &mut World, index: usize) -> bool {
-    let (op, key) = (world.clients.extra_op(), world.clients.keys()[index].clone());
     // Long values are stored apart from their records.
-    let value = op.to_le_bytes().repeat(1 + index % 2 * 20).into();
+    let value = |op: OpId| op.to_le_bytes().repeat(1 + index % 2 * 20).into();
+    change(world, index, |op| Change::Put { value: value(op), expires_at: None })
+}
+
+/// Changes a key on all its replicas. Returns whether that was acknowledged.
+pub(crate) fn change(world: &mut World, index: usize, change_of: impl Fn(OpId) -> Change) -> bool {
+    let (op, key) = (world.clients.extra_op(), world.clients.keys()[index].clone());
     let request = Request {
         keyspace: KEYSPACE,
-        operation: Operation::Write { key, change: Change::Put { value, expires_at: None }, context: None },
+        operation: Operation::Write { key, change: change_of(op), context: None },
         level: Level::All,
         sloppy: false,
         durability: Durability::Synced,
@@ -203,23 +216,51 @@ fn keys_that_are_rotten_on_a_quorum_fail_until_the_loss_is_accepted() {
         let left = if rotten == 3 { before.0 } else { KEYS };
         let is_over =
             |world: &World| (0..3).all(|id| census(world, id) == (left, 0) && !reports_loss(world, id));
-        assert!(scrub_until(&mut world, PATIENCE, is_over) && are_intact(&world), "{rotten} rotten");
+        assert!(scrub_until(&mut world, PATIENCE, is_over), "{rotten} rotten");
+        assert!(scrub_until(&mut world, PATIENCE, are_intact) && is_over(&world), "{rotten} rotten");
     }
 }
 
-#[test]
-fn replicas_that_are_rotten_in_different_keys_heal() {
+/// A cluster in which all members are replicas, and the first two are rotten in different keys.
+fn rotten_in_different_keys(members: usize, late: usize) -> World {
     const IN_A_TABLE: usize = 8;
-    let mut world = filled(5, 3, 0, 3);
+    let mut world = filled(5, members, late, members as u8);
     // The key ranges of the new tables overlap.
     for table in 0..2 {
         (0..IN_A_TABLE).for_each(|index| assert!(write(&mut world, table * IN_A_TABLE + index)));
-        (0..3).for_each(|machine| store(&world, machine).db().flush().unwrap());
+        (0..members).for_each(|machine| store(&world, machine).db().flush().unwrap());
     }
     for machine in 0..2 {
         flip_table(&mut world, machine, machine + 1);
         assert_ne!(census(&world, machine).1, 0);
     }
+    world
+}
+
+#[test]
+fn replicas_that_are_rotten_in_different_keys_heal() {
+    let mut world = rotten_in_different_keys(3, 0);
     let is_over = |world: &World| are_intact(world) && (0..3).all(|id| census(world, id) == (KEYS, 0));
     assert!(scrub_until(&mut world, 3 * PATIENCE, is_over));
+}
+
+#[test]
+fn a_join_ends_although_replicas_are_rotten_in_different_keys() {
+    let mut world = rotten_in_different_keys(3, 1);
+    world.start(3);
+    // Nobody scrubs, so nothing is healed meanwhile.
+    world.run_until(world.now + PATIENCE, |world| world.has_all_members() || waits_for_operator(world, 3));
+    assert!(world.has_all_members());
+    let stored = world.history.keys.iter().filter(|facts| facts.replicas.contains(&3)).count();
+    assert_eq!(census(&world, 3), (stored, 0));
+}
+
+#[test]
+fn a_rebuild_ends_although_replicas_are_rotten_in_different_keys() {
+    let mut world = rotten_in_different_keys(5, 0);
+    world.wipe(4);
+    let is_rebuilt = |world: &World| world.machines[4].is_ready();
+    world.run_until(world.now + PATIENCE, |world| is_rebuilt(world) || waits_for_operator(world, 4));
+    assert!(is_rebuilt(&world));
+    assert_eq!(census(&world, 4), (KEYS, 0));
 }

@@ -43,7 +43,7 @@ use crate::message::Message;
 use crate::outbox::Outbox;
 use crate::replica::DamagedRecord;
 use crate::ring::Token;
-use crate::store::{Gaps, KeyspaceId, StoreOperation, StoreOutcome};
+use crate::store::{KeyspaceId, StoreOperation, StoreOutcome};
 use crate::tree::CollectTree;
 use comparison::{Comparison, Progress, WantedCopy};
 use given_up::GivenUp;
@@ -376,6 +376,10 @@ impl AntiEntropy {
     ) -> Vec<DamagedRecord> {
         let Some(comparison) = &mut self.comparison else { return Vec::new() };
         let subject = comparison.subject();
+        // A copy skips the keys that this store cannot read, so it would not help a damaged table.
+        let may_copy = self.being_copied.is_none()
+            && !self.copied.contains(&subject)
+            && !self.inquiries.has_table_in(subject.1);
         let progress = match progress {
             Progress::Leaves(found) => {
                 if let Some(verification) = &mut self.verification {
@@ -389,16 +393,14 @@ impl AntiEntropy {
                 self.examined |= !leaves.is_empty();
                 comparison.examine(leaves, view, out)
             }
-            Progress::Waiting if self.being_copied.is_none() && !self.copied.contains(&subject) => {
-                match comparison.leave_to_copy() {
-                    Some(wanted) => {
-                        self.wanted_copy = Some(wanted);
-                        self.copied.insert(subject);
-                        comparison.next_leaves(view, out)
-                    }
-                    None => Progress::Waiting,
+            Progress::Waiting if may_copy => match comparison.leave_to_copy() {
+                Some(wanted) => {
+                    self.wanted_copy = Some(wanted);
+                    self.copied.insert(subject);
+                    comparison.next_leaves(view, out)
                 }
-            }
+                None => Progress::Waiting,
+            },
             Progress::Done => {
                 self.copied.remove(&subject);
                 Progress::Done
@@ -410,7 +412,8 @@ impl AntiEntropy {
         {
             verification.equal(subject, comparison.equal_up_to(verification.watermark));
         }
-        let (keys, unreadable) = comparison.take_findings();
+        let (keys, mut unreadable) = comparison.take_findings();
+        self.inquiries.note_accepted(&mut unreadable, view);
         if let Some(repair) = &mut self.repair {
             repair.keys.extend(keys.into_iter().map(|token| (subject.1, token)));
         }
@@ -429,12 +432,14 @@ impl AntiEntropy {
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) -> Vec<DamagedRecord> {
-        if let StoreOutcome::Removed { oldest, unreadable, more } = outcome {
+        if let StoreOutcome::Removed { oldest, unreadable, gaps, more } = outcome {
             self.oldest_delete = oldest.map(|millis| millis.saturating_sub(out.sender.ahead_millis));
             self.next_removal = more.then(|| out.now.monotonic + REMOVAL_PAUSE);
-            self.inquiries.on_reports(unreadable.iter().filter_map(Gaps::of_report).collect(), view, out);
-            let here = |(keyspace, key)| DamagedRecord { keyspace, key, node: view.me };
-            return unreadable.into_iter().filter(|entry| entry.0 != Gaps::REPORT).map(here).collect();
+            self.inquiries.on_reports(gaps, view, out);
+            let here = |(keyspace, key)| DamagedRecord::new(keyspace, key, view.me);
+            let mut damaged = Vec::from_iter(unreadable.into_iter().map(here));
+            self.inquiries.note_accepted(&mut damaged, view);
+            return damaged;
         }
         if self.given_up.on_store_outcome(ticket, &outcome, out.now.monotonic) {
             return Vec::new();
@@ -527,7 +532,7 @@ impl AntiEntropy {
 
 /// Requests the next [`StoreOperation::RemoveEnded`].
 fn remove_ended(out: &mut Outbox<'_>) {
-    let wall_millis = out.write_millis() | Gaps::WANTED;
+    let wall_millis = out.write_millis();
     out.store(Component::AntiEntropy, StoreOperation::RemoveEnded { wall_millis });
 }
 

@@ -225,6 +225,6 @@ impl Transfers {
     }
 
     fn is_damaged(&mut self, key: Slice, node: NodeId) {
-        self.unreadable.push(DamagedRecord { keyspace: self.keyspace, key, node });
+        self.unreadable.push(DamagedRecord::new(self.keyspace, key, node));
     }
 }

@@ -4,13 +4,17 @@
 //! write, the task must read N − Q + 1 of the N replicas, where Q is a quorum. LOCAL levels count only one
 //! data centre. So the same rule applies within the damaged replica's data centre, if that has other
 //! replicas. The task also reads all other reachable replicas. The joined result replaces the record.
+//!
+//! Once an operator has accepted the loss, fewer replicas may do. But each of the others must have answered
+//! that it cannot read the record either.
 
 use super::Reply;
 use super::task::{Progress, Task, TaskEnv};
 use crate::causality::{ConflictMode, SiblingSet};
 use crate::id::NodeId;
-use crate::message::Message;
+use crate::message::{Message, Refusal};
 use crate::replica::DamagedRecord;
+use crate::store::StoreFailure;
 use std::time::Duration;
 
 /// The timeout for the reads, and separately for the write that follows them.
@@ -28,6 +32,8 @@ pub(super) struct HealTask {
     waiting: Vec<NodeId>,
     /// Replicas that answered.
     confirmed: Vec<NodeId>,
+    /// Replicas that cannot read the record either.
+    unreadable: Vec<NodeId>,
     merged: SiblingSet,
     /// Whether the joined result was sent to the damaged replica.
     sent: bool,
@@ -37,7 +43,7 @@ pub(super) struct HealTask {
 impl HealTask {
     /// Reads the other replicas. Returns `None` if too few of them can be read.
     pub(super) fn begin(damaged: &DamagedRecord, env: &mut TaskEnv<'_, '_>) -> Option<HealTask> {
-        let DamagedRecord { keyspace, key, node } = damaged.clone();
+        let DamagedRecord { keyspace, key, node, .. } = damaged.clone();
         let replicas = env.view.replicas(keyspace, &key);
         if !env.view.is_writable(node) {
             return None;
@@ -60,6 +66,7 @@ impl HealTask {
             others,
             waiting: readable,
             confirmed: Vec::new(),
+            unreadable: Vec::new(),
             merged: SiblingSet::new(),
             sent: false,
             deadline: env.now() + STEP_TIMEOUT,
@@ -68,8 +75,10 @@ impl HealTask {
 
     /// Sends the joined result to the damaged replica, if enough others answered.
     fn send(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        let DamagedRecord { keyspace, key, node } = self.damaged.clone();
-        if !suffice(&self.confirmed, &self.others, node, env) {
+        let DamagedRecord { keyspace, key, node, is_loss_accepted } = self.damaged.clone();
+        let has_answered = |other| self.confirmed.contains(other) || self.unreadable.contains(other);
+        let is_all_that_is_left = is_loss_accepted && self.others.iter().flatten().all(has_answered);
+        if !is_all_that_is_left && !suffice(&self.confirmed, &self.others, node, env) {
             return Progress::Done;
         }
         (self.sent, self.deadline) = (true, env.now() + STEP_TIMEOUT);
@@ -95,6 +104,7 @@ impl Task for HealTask {
                 return Progress::Done;
             }
             _ if self.sent => return Progress::Done,
+            Reply::Read(Err(Refusal::Store(StoreFailure::Unreadable(_)))) => self.unreadable.push(node),
             _ => {}
         }
         self.waiting.retain(|id| *id != node);

@@ -215,7 +215,7 @@ impl TaskEnv<'_, '_> {
 
     /// Reports that a node cannot read its record of a key, so that the record is healed.
     pub(super) fn heal(&mut self, keyspace: KeyspaceId, key: &Slice, node: NodeId) {
-        self.shared.damaged.push(DamagedRecord { keyspace, key: key.clone(), node });
+        self.shared.damaged.push(DamagedRecord::new(keyspace, key.clone(), node));
     }
 
     /// Answers the request. A task must call this only once.

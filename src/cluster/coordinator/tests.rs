@@ -241,7 +241,7 @@ fn one_other_replica_of_three_is_not_enough_to_heal() {
     let mut bench = Bench::new(3);
     let key = bench.key(true);
     bench.view.members.get_mut(&NodeId(3)).unwrap().ready = false;
-    let damaged = DamagedRecord { keyspace: KEYSPACE, key, node: NodeId(2) };
+    let damaged = DamagedRecord::new(KEYSPACE, key, NodeId(2));
     let effects = bench.run(|c, node_env| c.heal(damaged, node_env));
     assert!(effects.is_empty() && bench.sender.local.is_empty());
 }

@@ -10,7 +10,9 @@ use crate::membership::{Gossip, MemberInfo};
 use crate::request::{Request, Response};
 use crate::ring::Token;
 use crate::state::ClusterState;
-use crate::store::{CopiedLeaves, DigestRange, KeyList, KeyspaceId, Page, Parts, Record, StoreFailure, Vote};
+use crate::store::{
+    CopiedLeaves, DigestRange, GapList, KeyList, KeyspaceId, Page, Parts, Record, StoreFailure, Vote,
+};
 use esker::{Durability, Slice};
 
 /// The largest number of ranges that a message compares or copies, and of leaves whose keys it asks for.
@@ -278,6 +280,22 @@ pub enum Message {
         /// The keys.
         result: Result<KeyList, Refusal>,
     },
+    /// Asks in which of these leaves the receiver may have lost records, because the sender has.
+    ListGaps {
+        /// The sender's number for the question.
+        question: QuestionId,
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The leaves, in ascending order.
+        leaves: Vec<u16>,
+    },
+    /// The answer to [`ListGaps`](Message::ListGaps).
+    GapList {
+        /// The number of the question.
+        question: QuestionId,
+        /// The gaps.
+        result: Result<GapList, Refusal>,
+    },
     /// Deletes, in one keyspace, every write that a clock covers. The answer is a `WriteAnswer`.
     Clear {
         /// The sender's number for the question.
@@ -330,6 +348,7 @@ impl Message {
             | Message::ForwardAnswer { question, .. }
             | Message::PageAnswer { question, .. }
             | Message::CompareAnswer { question, .. }
+            | Message::GapList { question, .. }
             | Message::KeyList { question, .. } => Some(component_of(question.0)),
             _ => None,
         }

@@ -141,8 +141,7 @@ impl Data {
                 self.coordinate(cluster, out, |coordinator, env| coordinator.on_answer(answer, env));
             }
             (Some(Component::Handoff), Message::WriteAnswer { question, result }, _) => {
-                let damaged =
-                    |HintKey { target, keyspace, key }| DamagedRecord { keyspace, key, node: target };
+                let damaged = |HintKey { target, keyspace, key }| DamagedRecord::new(keyspace, key, target);
                 let refused = self.handoff.on_answer(question, result, out);
                 self.heal(Vec::from_iter(refused.map(damaged)), cluster, out);
             }
@@ -201,7 +200,7 @@ impl Data {
                     self.anti_entropy.prefer(target);
                 }
                 let unreadable = self.handoff.on_store_outcome(ticket, outcome, view, &cluster.config, out);
-                let damaged = |HintKey { keyspace, key, .. }| DamagedRecord { keyspace, key, node: view.me };
+                let damaged = |HintKey { keyspace, key, .. }| DamagedRecord::new(keyspace, key, view.me);
                 self.heal(unreadable.into_iter().map(damaged).collect(), cluster, out);
             }
             Component::Rebuild => {

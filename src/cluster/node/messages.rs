@@ -139,12 +139,16 @@ impl Node {
                     (data.anti_entropy.being_copied == Some(keyspace)).then_some(Refusal::Overloaded);
                 data.replica.compare(reply_to, from, message, refusal, &cluster.view, out);
             }
+            Message::ListGaps { .. } => {
+                data.replica.compare(reply_to, from, message, None, &cluster.view, out)
+            }
             Message::ReadAnswer { .. }
             | Message::WriteAnswer { .. }
             | Message::WriteReport { .. }
             | Message::ForwardAnswer { .. }
             | Message::PageAnswer { .. }
             | Message::CompareAnswer { .. }
+            | Message::GapList { .. }
             | Message::KeyList { .. }
             | Message::Promised { .. } => data.on_answer(message, cluster, out),
             _ => self.on_formation_message(now, from, &reply_to, message, effects),

@@ -225,7 +225,7 @@ impl Node {
             Event::DrainKeepingCopies => self.drain(false),
             Event::AcceptLoss => {
                 cluster.formation.accept_loss();
-                data.anti_entropy.inquiries.accept_loss(out);
+                data.anti_entropy.inquiries.accept_loss();
                 data.copying.rebuild.iter_mut().for_each(|rebuild| rebuild.accept());
             }
             Event::Received(envelope) => self.receive(now, envelope, effects),

@@ -19,7 +19,7 @@ impl Rebuild {
         if self.keyspaces.len() < view.keyspaces.len() {
             return false;
         }
-        if view.joining == Some(view.me) {
+        if view.joining == Some(view.me) || self.damage.has_reread() {
             return self.has_read_all();
         }
         let unread: Vec<NodeId> = self.sources.keys().copied().filter(|node| !self.is_read(*node)).collect();

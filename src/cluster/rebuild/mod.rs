@@ -124,10 +124,9 @@ pub(crate) struct Rebuild {
     is_of_gained: bool,
     sources: BTreeMap<NodeId, SourceProgress>,
     /// The second pass of a joining store: the leaves to read from each member once all `sources` were read.
-    /// Its requests carry this store's digests, so that members send only the leaves that differ. Damage in a
-    /// source causes such a pass too.
+    /// Its requests carry this store's digests, so that members send only the leaves that differ.
     rest: BTreeMap<NodeId, KeyspaceLeaves>,
-    /// Whether the second pass has begun: all data was copied once, and `rest` has replaced `sources`.
+    /// Whether all data was copied once, and `sources` are those of the second pass or of a rereading.
     reads_rest: bool,
     load: Load,
     /// How many bytes the sources may gather together. 0 if each record takes a store operation.
@@ -197,17 +196,17 @@ impl Rebuild {
     /// Whether the rebuild must begin again.
     pub(crate) fn is_outdated(&self, view: &ClusterView) -> bool {
         // A new leader's state may lack a keyspace that no majority had stored.
-        self.keyspaces.iter().any(|id| view.keyspace(*id).is_none()) || self.needs_other_sources(view)
+        self.keyspaces.iter().any(|id| view.keyspace(*id).is_none())
+            || self.needs_other_sources(view)
+            || self.damage.is_outdated(view)
     }
 
     /// Whether a source of gained leaves cannot send them, and the members have changed since it was chosen.
-    /// Or a member may now have the records that were damaged.
     fn needs_other_sources(&self, view: &ClusterView) -> bool {
         let unread = || self.sources.iter().filter(|(_, source)| source.gained.is_some() && !source.done);
         let is_gone = |node: &NodeId| !view.members.contains_key(node);
         unread().map(|(node, _)| node).chain(self.rest.keys()).any(is_gone)
-            || !self.accepted && self.damage.is_outdated(view)
-            || (!self.reads_rest || self.damage.is_found())
+            || !self.reads_rest
                 && unread().any(|(node, _)| !view.is_readable(*node))
                 && !view.readable().eq(self.senders.iter().copied())
     }
@@ -253,7 +252,7 @@ impl Rebuild {
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) {
-        self.damage.note_witnesses(view);
+        self.tick_rereading(view, out.now.monotonic);
         // All others copy from a member that leaves, so they share one floor.
         let is_drain = self.sources.keys().any(|node| view.is_copied_from(*node));
         let copies = if is_drain { view.others().count() as u32 } else { 1 };

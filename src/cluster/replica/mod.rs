@@ -36,6 +36,14 @@ pub(crate) struct DamagedRecord {
     pub(crate) key: Slice,
     /// The replica whose record is damaged.
     pub(crate) node: NodeId,
+    /// Whether an operator has accepted that it is healed from fewer replicas than have every write.
+    pub(crate) is_loss_accepted: bool,
+}
+
+impl DamagedRecord {
+    pub(crate) fn new(keyspace: KeyspaceId, key: Slice, node: NodeId) -> DamagedRecord {
+        DamagedRecord { keyspace, key, node, is_loss_accepted: false }
+    }
 }
 
 /// Counts the records sent to other nodes that copy data: nodes that join, take over partitions, rebuild, or
@@ -240,6 +248,7 @@ impl Replica {
             // Comparisons may show writes that are not durable yet. That does no harm: they only decide what
             // is exchanged.
             (_, StoreOutcome::Keys(list)) => Message::KeyList { question, result: Ok(list) },
+            (_, StoreOutcome::Gaps(list)) => Message::GapList { question, result: Ok(list) },
             // Without digests, the store must recompute them first: they may be wrong.
             (_, StoreOutcome::Digests(parts)) => {
                 Message::CompareAnswer { question, result: parts.ok_or(Refusal::NotReady) }

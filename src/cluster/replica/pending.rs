@@ -55,6 +55,7 @@ impl PendingOperation {
             Page(..) | Prepare(_) => Message::PageAnswer { question, ready, result: Err(refusal) },
             Digests => Message::CompareAnswer { question, result: Err(refusal) },
             ListKeys => Message::KeyList { question, result: Err(refusal) },
+            ListGaps => Message::GapList { question, result: Err(refusal) },
             // The other node asks again.
             Promised => return,
             // The removal of cleared records continues when the clears are read again, at the latest after a
@@ -94,6 +95,8 @@ pub(super) enum OperationKind {
     Digests,
     /// Lists keys, for a comparison.
     ListKeys,
+    /// Lists gaps, for a replica with a damaged table.
+    ListGaps,
     /// Removes cleared records.
     RemoveCleared(KeyspaceId),
 }

@@ -78,6 +78,9 @@ impl Replica {
                 let operation = StoreOperation::ListKeys { keyspace, leaves, from, limit: LISTED_KEYS };
                 (question, operation, OperationKind::ListKeys)
             }
+            Message::ListGaps { question, keyspace, leaves } => {
+                (question, StoreOperation::ListGaps { keyspace, leaves }, OperationKind::ListGaps)
+            }
             _ => return,
         };
         self.admit(operation, PendingOperation::new(reply_to, question, kind), refusal, out);

@@ -1,9 +1,13 @@
 //! [`Store::execute`]: passes each [`StoreOperation`] to the part of the store that runs it.
 
-use super::damage::{Gaps, Mended, heal};
+use super::damage::{Mended, gaps_among, heal};
 use super::failure::{self, StoreFailure};
 use super::identity::left;
-use super::operation::{CopiedRecords, Copy, Executed, HintKey, StoreOperation, StoreOutcome};
+use super::keyspace::KeyspaceId;
+use super::layout::leaf_of;
+use super::operation::{
+    CopiedLeaves, CopiedRecords, Copy, Executed, HintKey, Page, StoreOperation, StoreOutcome,
+};
 use super::store::Store;
 use crate::causality::Shift;
 use crate::consensus::Ballot;
@@ -65,7 +69,8 @@ impl Store {
                 StoreOutcome::Page(self.page(keyspace, &from, records, bytes, bodies)?)
             }
             StoreOperation::PageOf { keyspace, leaves, from, records, bytes } => {
-                StoreOutcome::Page(self.page_of(keyspace, &leaves, &from, (records, bytes), true)?)
+                let page = self.page_of(keyspace, &leaves, &from, (records, bytes), true)?;
+                StoreOutcome::Page(self.with_gap_leaves(page, keyspace, &leaves, &from)?)
             }
             StoreOperation::Known { keyspace, from, records: most } => {
                 records.known_clock(keyspace, &from, most)?
@@ -84,8 +89,11 @@ impl Store {
             StoreOperation::Digests { keyspace, ranges, shared, settled } => {
                 StoreOutcome::Digests(records.keyspaces.get(keyspace)?.digests_of(&ranges, &shared, settled)?)
             }
-            StoreOperation::ListKeys { keyspace, leaves, from: Gaps::QUESTION, .. } => {
-                StoreOutcome::Keys(self.mender.gaps_among(keyspace, leaves)?)
+            StoreOperation::ListGaps { keyspace, leaves } => {
+                StoreOutcome::Gaps(self.mender.gaps_among(keyspace, &leaves)?)
+            }
+            StoreOperation::GiveUpTable { keyspace, table } => {
+                self.mender.give_up(keyspace, table).map(done)?
             }
             StoreOperation::ListKeys { keyspace, leaves, from, limit } => StoreOutcome::Keys(
                 records.keyspaces.get(keyspace)?.list_keys(self.db(), &leaves, from, limit),
@@ -116,9 +124,6 @@ impl Store {
             }
             StoreOperation::KeepLeft => left::keep(&records.engine.node).map(done)?,
             StoreOperation::KeepMarks(marks) => {
-                if let [(Gaps::GIVE_UP, table)] = marks[..] {
-                    return self.mender.give_up(table).map(|()| (StoreOutcome::Done, None));
-                }
                 if let [mark] = &marks[..]
                     && let Some(shift) = Shift::of_mark(mark)
                 {
@@ -132,22 +137,39 @@ impl Store {
         Ok((outcome, None))
     }
 
+    /// Names the gaps of a page of the leaves `asked`, which begins at the storage key `from`.
+    fn with_gap_leaves(
+        &self,
+        mut page: Page,
+        keyspace: KeyspaceId,
+        asked: &[CopiedLeaves],
+        from: &[u8],
+    ) -> Result<Page, StoreFailure> {
+        if !page.gap {
+            return Ok(page);
+        }
+        let (replicated, snapshot) = (self.records.keyspaces.get(keyspace)?, self.db().snapshot());
+        let span = leaf_of(from)..=page.next.as_deref().map_or(u16::MAX, leaf_of);
+        let is_asked = |leaf: &u16| {
+            let next = asked.partition_point(|copied| copied.leaves.end <= u32::from(*leaf));
+            asked.get(next).is_some_and(|copied| copied.leaves.contains(&u32::from(*leaf)))
+        };
+        let mut leaves = Vec::from_iter(span.filter(is_asked));
+        while !leaves.is_empty() {
+            let list = gaps_among(&replicated.heads, &snapshot, &leaves);
+            page.gap_leaves.extend(list.gaps);
+            leaves.retain(|leaf| list.next.is_some_and(|next| *leaf >= next));
+        }
+        Ok(page)
+    }
+
     /// Removes a batch of records whose separate values expired before the watermark. Then deals with damaged
     /// hints and tables.
     fn remove_ended(&self, wall_millis: u64) -> Result<StoreOutcome, StoreFailure> {
-        let wants_gaps = wall_millis & Gaps::WANTED != 0;
-        let wall_millis = wall_millis & !Gaps::WANTED;
         self.progress.remove_ended()?;
         self.hints.drop_damaged().map_err(failure::of_write)?;
-        let Mended { mut unreadable, gaps, more } = self.mender.mend(wall_millis)?;
-        for gaps in gaps {
-            if wants_gaps {
-                unreadable.push(gaps.to_report());
-            } else if gaps.is_verified {
-                self.mender.give_up(gaps.table)?;
-            }
-        }
+        let Mended { unreadable, gaps, more } = self.mender.mend(wall_millis)?;
         let more = more || self.progress.has_ended();
-        Ok(StoreOutcome::Removed { oldest: self.progress.oldest_ended(wall_millis), unreadable, more })
+        Ok(StoreOutcome::Removed { oldest: self.progress.oldest_ended(wall_millis), unreadable, gaps, more })
     }
 }

@@ -68,7 +68,6 @@ mod watermark;
 
 pub use cold::Probe;
 pub use config::StoreConfig;
-pub(crate) use damage::Gaps;
 pub use digests::{
     DIGEST_COLLECTOR_NAME, DigestRange, FANOUT, KeyDigest, KeyList, LAST_DEPTH, LISTED_KEYS, Parts,
 };
@@ -83,8 +82,8 @@ pub(crate) use layout::{first_key, leaf_of, storage_key_of};
 pub use offline::{DirectoryOptions, Offline};
 pub(crate) use operation::sibling_of;
 pub use operation::{
-    Change, CopiedLeaves, CopiedRecords, Copy, Hint, HintKey, Page, Record, StoreOperation, StoreOutcome,
-    Vote,
+    Change, CopiedLeaves, CopiedRecords, Copy, GapList, Gaps, Hint, HintKey, Page, Record, StoreOperation,
+    StoreOutcome, Vote,
 };
 pub use replicated::Value;
 pub use replicated::options::options_for;

@@ -246,6 +246,22 @@ pub enum StoreOperation {
         /// The largest number of keys.
         limit: usize,
     },
+    /// Finds the leaves in which this store may have lost records or values. The outcome is
+    /// [`StoreOutcome::Gaps`].
+    ListGaps {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The leaves to search, in ascending order.
+        leaves: Vec<u16>,
+    },
+    /// Lets the engine replace a damaged table of records that is [healed](Gaps::is_healed). The outcome is
+    /// [`StoreOutcome::Done`].
+    GiveUpTable {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The number of the table.
+        table: u64,
+    },
     /// Recomputes digests by reading records. The outcome is [`StoreOutcome::Recounted`].
     Recount {
         /// The keyspace.
@@ -266,8 +282,7 @@ pub enum StoreOperation {
     /// Removes a batch of records whose separate values expired before the settled period. Then runs the next
     /// step of replacing each damaged table. The outcome is [`StoreOutcome::Removed`].
     RemoveEnded {
-        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong. The
-        /// highest bit is reserved for the node.
+        /// The time of writes, in milliseconds since 1970. It is the wall clock unless clocks were wrong.
         wall_millis: u64,
     },
     /// Removes keys of partitions that this node gave up. The outcome is [`StoreOutcome::Tidied`].
@@ -410,6 +425,9 @@ pub struct Page {
     pub unreadable: Vec<Slice>,
     /// Whether the page skips damaged records whose keys are unreadable too.
     pub gap: bool,
+    /// The leaves in which those records may lie, in ascending order. Only [`StoreOperation::PageOf`] names
+    /// them.
+    pub gap_leaves: Vec<u16>,
     /// The storage key at which the next page begins; `None` at the end.
     pub next: Option<Vec<u8>>,
 }
@@ -424,6 +442,29 @@ impl Page {
     pub(crate) fn len(&self) -> usize {
         self.records.len() + self.unreadable.len()
     }
+}
+
+/// The *gaps* of a damaged table: the leaves in which it may have lost records or values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gaps {
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The number of the table.
+    pub table: u64,
+    /// The leaves, in ascending order.
+    pub leaves: Vec<u16>,
+    /// Whether the store has a newer record of each lost key that another replica can read, and waits for
+    /// [`StoreOperation::GiveUpTable`]. A table of values needs no such permission.
+    pub is_healed: bool,
+}
+
+/// The [gaps](Gaps) among some leaves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GapList {
+    /// The leaves that are gaps, in ascending order.
+    pub gaps: Vec<u16>,
+    /// The first leaf that was not searched; `None` at the end.
+    pub next: Option<u16>,
 }
 
 /// The outcome of a store operation.
@@ -472,6 +513,8 @@ pub enum StoreOutcome {
     Digests(Option<Vec<Parts>>),
     /// The keys of leaves.
     Keys(KeyList),
+    /// The gaps among leaves.
+    Gaps(GapList),
     /// The store noted a wrong digest, or recomputed some digests.
     Recounted {
         /// Whether all digests of the keyspace are now correct.
@@ -498,9 +541,10 @@ pub enum StoreOutcome {
         /// 1970, rounded up. This counts only those that the store must keep because a replica may lack them.
         /// `None` if there are none.
         oldest: Option<u64>,
-        /// Keys with damaged values, which other replicas must heal. A node also asks for entries of the
-        /// keyspace `u32::MAX`, which describe damaged tables.
+        /// Keys with damaged records or values, which other replicas must heal.
         unreadable: Vec<(KeyspaceId, Slice)>,
+        /// The gaps of each damaged table.
+        gaps: Vec<Gaps>,
         /// Whether more work is ready, so that the operation can be repeated immediately.
         more: bool,
     },

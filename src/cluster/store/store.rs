@@ -4,7 +4,7 @@
 //! tell that the store was opened before.
 
 use super::config::StoreConfig;
-use super::damage::Mender;
+use super::damage::{Mender, check_lost_tables};
 use super::engine::Engine;
 use super::failure::{self, OpenError, StoreFailure};
 use super::hints::Hints;
@@ -103,6 +103,7 @@ impl Store {
         watermark.note_counter(author.last_dot().map_or(0, |dot| dot.counter));
         let records = Arc::new(Records::new(engine.clone(), author));
         let progress = Arc::new(Progress::new(records.clone(), watermark.clone(), settlement));
+        check_lost_tables(&records, &progress)?;
         let placement = Placement::open(records.clone(), progress.clone())?;
         let marks = Marks::open(&engine)?;
         let hints =

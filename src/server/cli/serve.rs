@@ -6,7 +6,12 @@ use super::output::{print_line, say};
 use crate::config::{Config, OPTIONS, Sources};
 use crate::runtime::{self, ServeError};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, error::Error};
+use esker_cluster::store::OpenError;
 use std::path::PathBuf;
+
+/// The advice that is appended to the error for a damaged store. `esker repair` refuses a member's directory.
+const IF_OTHERS_HAVE_ITS_DATA: &str = ". If other nodes have all its data, move the directory aside instead, and \
+                                       start the node with an empty directory and --join";
 
 /// The flags of `serve`: `--config`, and one flag for each entry of `OPTIONS`.
 pub(crate) struct Serve {
@@ -112,6 +117,9 @@ impl Serve {
         let announce = |lines: &[String]| lines.iter().for_each(|line| drop(print_line(line)));
         match runtime::run(config, sources, announce) {
             Ok(status) => Ok(Outcome::Status(status)),
+            Err(ServeError::Store(OpenError::Engine(error))) if error.is_corruption() => {
+                Err(Failure::from(error).reworded(|why| format!("{why}{IF_OTHERS_HAVE_ITS_DATA}")))
+            }
             Err(ServeError::Store(error)) => Err(error.into()),
             Err(ServeError::Said(why)) => Err(Failure::new(why)),
         }

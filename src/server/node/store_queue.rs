@@ -322,7 +322,7 @@ impl StoreQueue {
 
 fn reads_range(operation: &StoreOperation) -> bool {
     use StoreOperation::*;
-    matches!(operation, Page { .. } | PageOf { .. } | Hints { .. } | ListKeys { .. })
+    matches!(operation, Page { .. } | PageOf { .. } | Hints { .. } | ListKeys { .. } | ListGaps { .. })
 }
 
 #[cfg(test)]

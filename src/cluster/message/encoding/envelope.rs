@@ -33,5 +33,7 @@ oneof!(Message, proto::envelope::Message, values: [Gossip, Join, Joined, State, 
     CompareAnswer: proto::CompareAnswer { question, result },
     ListKeys: proto::ListKeys { question, keyspace, leaves, from },
     KeyList: proto::KeyListAnswer { question, result },
+    ListGaps: proto::ListGaps { question, keyspace, leaves },
+    GapList: proto::GapListAnswer { question, result },
     Clear: proto::Clear { question, keyspace, clock },
 );

@@ -13,7 +13,7 @@ pub struct Envelope {
     pub reply_to: ::prost::alloc::string::String,
     #[prost(
         oneof = "envelope::Message",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 40"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 40, 50, 51"
     )]
     pub message: ::core::option::Option<envelope::Message>,
 }
@@ -87,6 +87,10 @@ pub mod envelope {
         Notice(super::Notice),
         #[prost(message, tag = "40")]
         WriteReport(super::WriteReport),
+        #[prost(message, tag = "50")]
+        ListGaps(super::ListGaps),
+        #[prost(message, tag = "51")]
+        GapList(super::GapListAnswer),
     }
 }
 /// A case without content.
@@ -420,6 +424,8 @@ pub struct Page {
     pub gap: bool,
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub next: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(uint32, repeated, tag = "50")]
+    pub gap_leaves: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Compare {
@@ -498,6 +504,39 @@ pub struct KeyList {
     pub keys: ::prost::alloc::vec::Vec<KeyDigest>,
     #[prost(fixed64, optional, tag = "2")]
     pub next: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListGaps {
+    #[prost(uint64, tag = "1")]
+    pub question: u64,
+    #[prost(uint32, tag = "2")]
+    pub keyspace: u32,
+    #[prost(uint32, repeated, tag = "3")]
+    pub leaves: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GapListAnswer {
+    #[prost(uint64, tag = "1")]
+    pub question: u64,
+    #[prost(oneof = "gap_list_answer::Result", tags = "2, 3")]
+    pub result: ::core::option::Option<gap_list_answer::Result>,
+}
+/// Nested message and enum types in `GapListAnswer`.
+pub mod gap_list_answer {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Result {
+        #[prost(message, tag = "2")]
+        Done(super::GapList),
+        #[prost(message, tag = "3")]
+        Refused(super::Refusal),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GapList {
+    #[prost(uint32, repeated, tag = "1")]
+    pub gaps: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint32, optional, tag = "2")]
+    pub next: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyDigest {

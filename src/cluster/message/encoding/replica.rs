@@ -6,16 +6,17 @@ use super::proto::{self, store_failure, vote};
 use crate::causality::SiblingSet;
 use crate::message::{EarlyPromise, Refusal};
 use crate::store::{
-    Change, CopiedLeaves, DigestRange, KeyDigest, KeyList, Page, Parts, Record, StoreFailure, Vote,
+    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, Page, Parts, Record, StoreFailure, Vote,
 };
 use esker::{Durability, Slice};
 use std::ops::Range;
 
 message!(Record, proto::Record, { key, set });
-message!(Page, proto::Page, { records, unreadable, gap, next });
+message!(Page, proto::Page, { records, unreadable, gap, gap_leaves, next });
 message!(CopiedLeaves, proto::CopiedLeaves, { leaves, digest });
 message!(Range<u32>, proto::LeafRange, { start, end });
 message!(KeyList, proto::KeyList, { keys, next });
+message!(GapList, proto::GapList, { gaps, next });
 message!(KeyDigest, proto::KeyDigest, { token, digest, newest, oldest });
 message!(EarlyPromise, proto::EarlyPromise, { quoted, keyspace, epoch, ballot, records });
 message!(DigestRange, proto::DigestRange, { depth, index }, check: check_range);
@@ -113,3 +114,4 @@ outcome!(Result<(), Refusal>, proto::write_answer::Result);
 outcome!(Result<Page, Refusal>, proto::page_answer::Result);
 outcome!(Result<Vec<Parts>, Refusal>, proto::compare_answer::Result);
 outcome!(Result<KeyList, Refusal>, proto::key_list_answer::Result);
+outcome!(Result<GapList, Refusal>, proto::gap_list_answer::Result);

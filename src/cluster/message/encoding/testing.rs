@@ -16,15 +16,15 @@ use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request,
 use crate::ring::{Ring, RingMember, Token};
 use crate::state::{ClusterState, MemberRecord, Resize};
 use crate::store::{
-    Change, CopiedLeaves, DigestRange, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId, LAST_DEPTH, Page,
-    Record, StoreFailure, Vote,
+    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId,
+    LAST_DEPTH, Page, Record, StoreFailure, Vote,
 };
 use esker::{Durability, Slice};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of kinds of messages.
-pub const KINDS: u64 = 33;
+pub const KINDS: u64 = 35;
 
 /// The number of a field that no release will use.
 const UNUSED_NUMBER: u32 = 9999;
@@ -309,6 +309,8 @@ impl Maker {
                 records: self.page().records,
             }),
             31 => Message::Notice { why: self.text() },
+            33 => Message::ListGaps { question, keyspace: self.keyspace(), leaves: self.leaves() },
+            34 => Message::GapList { question, result: self.outcome(Maker::gap_list) },
             22 => Message::KeyList { question, result: self.outcome(Maker::key_list) },
             _ => Message::PageAnswer { question, ready: self.yes(), result: self.outcome(Maker::page) },
         }
@@ -367,11 +369,20 @@ impl Maker {
         KeyList { keys: self.list(5, key), next: self.option(|maker| Token(maker.number())) }
     }
 
+    fn leaves(&mut self) -> Vec<u16> {
+        self.list(5, |maker| maker.small() as u16)
+    }
+
+    fn gap_list(&mut self) -> GapList {
+        GapList { gaps: self.leaves(), next: self.option(|maker| maker.small() as u16) }
+    }
+
     fn page(&mut self) -> Page {
         Page {
             records: self.list(4, |maker| Record { key: maker.key(), set: maker.set() }),
             unreadable: self.list(3, Maker::key),
             gap: self.yes(),
+            gap_leaves: self.leaves(),
             next: self.option(|maker| maker.bytes(30)),
         }
     }

@@ -1,73 +1,28 @@
 //! *Gaps*: the leaves in which a damaged table may have lost records. The keys of those records are unknown.
 //!
 //! The store reports them, the node asks the other replicas about them, and then lets the store give up the
-//! table. Operations, outcomes and messages are released types. So all these steps use values that mean
-//! nothing else, and this file defines them.
+//! table. The searches read from the device, because a cache may hide the damage for a while.
 
-use crate::bytes::{Reader, put_varint};
-use crate::id::NodeId;
-use crate::ring::Token;
-use crate::store::digests::{KeyDigest, KeyList, leaves_with_sums};
+use crate::store::digests::leaves_with_sums;
 use crate::store::engine::uncached;
-use crate::store::keyspace::KeyspaceId;
-use crate::store::layout::{first_key, leaf_of};
-use esker::{Keyspace, Slice, UnreadableTable};
-use std::ops::Bound;
+use crate::store::layout::{keys_of, leaf_of};
+use crate::store::operation::GapList;
+use esker::{Keyspace, ReadOptions, Snapshot, UnreadableTable};
+use std::ops::RangeInclusive;
 
-/// A step of a [`GapSearch`] ends after this many reads.
+/// A step of a search ends after this many reads.
 const STEP_READS: usize = 5_000;
 
-/// The gaps of one table.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Gaps {
-    pub(crate) keyspace: KeyspaceId,
-    pub(crate) table: u64,
-    /// In ascending order.
-    pub(crate) leaves: Vec<u16>,
-    /// Whether the store has every write of the table that another replica can read.
-    pub(crate) is_verified: bool,
-}
-
-impl Gaps {
-    /// A list of keys from this token on asks which of its leaves are gaps. Releases before 0.1.4 name none.
-    pub(crate) const QUESTION: Token = Token(u64::MAX);
-    /// The node asks for reports by this bit in the time of `RemoveEnded`. Other callers know nothing of
-    /// gaps, so for them the store gives up a verified table by itself.
-    pub(crate) const WANTED: u64 = 1 << 63;
-    /// Gaps are reported as an unreadable key of this keyspace, which no cluster has.
-    pub(crate) const REPORT: KeyspaceId = KeyspaceId(u32::MAX);
-    /// A table is given up by keeping its number as the mark of this id, which no member has.
-    pub(crate) const GIVE_UP: NodeId = NodeId(0x6769_7665_7570);
-
-    pub(crate) fn to_report(&self) -> (KeyspaceId, Slice) {
-        let head = [self.keyspace.0.into(), self.table, self.is_verified.into(), self.leaves.len() as u64];
-        let mut bytes = Vec::new();
-        for number in head.into_iter().chain(self.leaves.iter().copied().map(u64::from)) {
-            put_varint(&mut bytes, number);
-        }
-        (Gaps::REPORT, bytes.into())
-    }
-
-    pub(crate) fn of_report((keyspace, bytes): &(KeyspaceId, Slice)) -> Option<Gaps> {
-        let mut reader = (*keyspace == Gaps::REPORT).then(|| Reader::new(bytes))?;
-        Some(Gaps {
-            keyspace: KeyspaceId(reader.number()?),
-            table: reader.varint()?,
-            is_verified: reader.varint()? != 0,
-            leaves: reader.list(1, Reader::number)?,
-        })
-    }
+pub(super) fn from_device() -> ReadOptions {
+    uncached().verify(true)
 }
 
 /// Finds the gaps of a damaged table, in steps.
 #[derive(Debug)]
 pub(super) struct GapSearch {
-    /// The leaves in which the table may have records, in ascending order.
-    leaves: Vec<u16>,
-    /// How many of them were read, and those that failed.
-    searched: usize,
-    failed: Vec<u16>,
-    is_repeated: bool,
+    /// The leaves that are left to read, in descending order.
+    unread: Vec<u16>,
+    gaps: Vec<u16>,
 }
 
 impl GapSearch {
@@ -76,61 +31,120 @@ impl GapSearch {
             let found = view.tables().iter().find(|other| other.number == table.number)?;
             leaves_with_sums(found.collected.as_deref()?)
         });
-        let all = || (leaf_of(&table.first_key)..=leaf_of(&table.last_key)).collect();
-        GapSearch { leaves: listed.unwrap_or_else(all), searched: 0, failed: Vec::new(), is_repeated: false }
-    }
-
-    /// Begins again, at the first call. More blocks may have rotted or left a cache while the table waited.
-    pub(super) fn repeat_once(&mut self) {
-        if !self.is_repeated {
-            (self.searched, self.is_repeated) = (0, true);
-            self.failed.clear();
+        match listed {
+            Some(leaves) => GapSearch { unread: leaves.into_iter().rev().collect(), gaps: Vec::new() },
+            // Nothing is left of the table that tells where its records were.
+            None => GapSearch { unread: Vec::new(), gaps: leaves_of(table).collect() },
         }
     }
 
-    /// Whether the table may have records in this leaf.
-    pub(super) fn may_have(&self, leaf: u16) -> bool {
-        self.leaves.binary_search(&leaf).is_ok()
-    }
-
-    /// Reads the next leaves. Returns whether the search has ended.
-    pub(super) fn step(&mut self, heads: &Keyspace) -> bool {
+    /// Reads the next leaves. At the end, returns the gaps in ascending order.
+    pub(super) fn step(&mut self, heads: &Keyspace) -> Option<Vec<u16>> {
         let mut reads = 0;
         while reads < STEP_READS
-            && let Some(&leaf) = self.leaves.get(self.searched)
+            && let Some(leaf) = self.unread.pop()
         {
             match count_records(heads, leaf) {
                 Ok(records) => reads += records,
-                Err(_) => self.failed.push(leaf),
+                Err(_) => self.gaps.push(leaf),
             }
             reads += 1;
-            self.searched += 1;
         }
-        self.searched == self.leaves.len()
+        self.unread.is_empty().then(|| std::mem::take(&mut self.gaps))
     }
+}
 
-    /// The gaps. If no read has failed, a cache may hide the damage, so it can be anywhere in the table.
-    pub(super) fn gaps(&self) -> &[u16] {
-        if self.searched < self.leaves.len() || self.failed.is_empty() { &self.leaves } else { &self.failed }
+/// The leaves between the first and the last key of a table.
+pub(super) fn leaves_of(table: &UnreadableTable) -> RangeInclusive<u16> {
+    leaf_of(&table.first_key)..=leaf_of(&table.last_key)
+}
+
+/// Where a table has records.
+struct TableLeaves {
+    number: u64,
+    range: RangeInclusive<u16>,
+    /// `None` if the table does not tell which leaves of its range have records.
+    listed: Option<Vec<u16>>,
+    is_damaged: bool,
+}
+
+impl TableLeaves {
+    fn may_have(&self, leaf: u16) -> bool {
+        self.range.contains(&leaf) && self.listed.as_ref().is_none_or(|all| all.binary_search(&leaf).is_ok())
     }
+}
+
+/// Finds the gaps among `leaves`, which are in ascending order. That includes those of tables whose damage
+/// nobody has met yet.
+pub(crate) fn gaps_among(heads: &Keyspace, snapshot: &Snapshot, leaves: &[u16]) -> GapList {
+    let Some(tables) = tables_among(heads, leaves) else {
+        // A table cannot be opened, and scrubbing has yet to find out which.
+        return GapList { gaps: leaves.to_vec(), next: None };
+    };
+    let (mut list, mut reads) = (GapList::default(), 0);
+    for &leaf in leaves {
+        if reads >= STEP_READS {
+            list.next = Some(leaf);
+            break;
+        }
+        let holders = || tables.iter().filter(|table| table.may_have(leaf));
+        if holders().next().is_none() {
+            continue;
+        }
+        if holders().any(|table| table.is_damaged && table.listed.is_none()) {
+            list.gaps.push(leaf);
+            continue;
+        }
+        reads += 1;
+        match count_records(heads, leaf) {
+            Ok(records) => reads += records,
+            // A damaged block also fails the scans of the leaves between its records. That loses nothing.
+            Err(error) => {
+                let may_have_failed = |table: &TableLeaves| table.is_damaged || is_in(&error, table.number);
+                if holders().any(may_have_failed) || has_unreadable_record(heads, snapshot, leaf) {
+                    list.gaps.push(leaf);
+                }
+            }
+        }
+    }
+    list
+}
+
+/// The tables that overlap `leaves`. `None` if they cannot be listed.
+fn tables_among(heads: &Keyspace, leaves: &[u16]) -> Option<Vec<TableLeaves>> {
+    let (first, last) = (leaves.first()?, leaves.last()?);
+    let (view, damaged) = (heads.view().ok()?, heads.unreadable_tables());
+    let tables = view.tables().iter().filter_map(|table| {
+        let range = leaf_of(&table.smallest)..=leaf_of(&table.largest);
+        (range.start() <= last && first <= range.end()).then(|| TableLeaves {
+            number: table.number,
+            range,
+            listed: table.collected.as_deref().and_then(leaves_with_sums),
+            is_damaged: damaged.iter().any(|damaged| damaged.number == table.number),
+        })
+    });
+    Some(tables.collect())
 }
 
 /// Reads a leaf.
-pub(super) fn count_records(heads: &Keyspace, leaf: u16) -> esker::Result<usize> {
-    let begin = |leaf: u16| first_key(leaf.into()).to_vec();
-    let end = leaf.checked_add(1).map_or(Bound::Unbounded, |next| Bound::Excluded(begin(next)));
-    let mut records = heads.range_with((Bound::Included(begin(leaf)), end), &uncached());
+fn count_records(heads: &Keyspace, leaf: u16) -> esker::Result<usize> {
+    let leaf = u32::from(leaf);
+    let mut records = heads.range_with(keys_of(&(leaf..leaf + 1)), &from_device());
     records.try_fold(0, |count, record| record.map(|_| count + 1))
 }
 
-/// Whether a read has failed in the table with this number.
-pub(super) fn is_in_table(error: &esker::Error, number: u64) -> bool {
-    let (esker::Error::Corruption { path, .. } | esker::Error::Io { path, .. }) = error else { return false };
-    path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()) == Some(number)
+/// Whether the lookup of a record in the intact part of a leaf fails. The filter of a damaged table cannot
+/// rule out every key that the table lacks.
+fn has_unreadable_record(heads: &Keyspace, snapshot: &Snapshot, leaf: u16) -> bool {
+    let leaf = u32::from(leaf);
+    let mut records = snapshot.readable_in(heads, keys_of(&(leaf..leaf + 1)));
+    records
+        .any(|record| record.and_then(|(storage_key, _)| heads.get_with(storage_key, &uncached())).is_err())
 }
 
-/// The answer to [`Gaps::QUESTION`]: the first token of each gap.
-pub(super) fn answer(gaps: impl Iterator<Item = u16>) -> KeyList {
-    let entry = |leaf| KeyDigest { token: Token(u64::from(leaf) << 48), digest: 0, newest: 0, oldest: 0 };
-    KeyList { keys: gaps.map(entry).collect(), next: None }
+/// Whether a read has failed in the table with this number.
+fn is_in(error: &esker::Error, number: u64) -> bool {
+    use esker::Error::{Corruption, Io, MissingFile};
+    let (Corruption { path, .. } | Io { path, .. } | MissingFile { path, .. }) = error else { return false };
+    path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()) == Some(number)
 }

@@ -3,6 +3,7 @@
 use super::cluster::{Cluster, esker, esker_cluster, http, printed};
 use super::connection::Answer;
 use super::process::{Process, Settings};
+use std::path::Path;
 
 const KEYS: usize = 100;
 
@@ -13,6 +14,15 @@ fn value(n: usize) -> String {
 
 /// Writes keys, and restarts the first node with a damaged table.
 fn damaged(nodes: usize, flags: &[&str]) -> Cluster {
+    harmed(nodes, flags, |table| {
+        let mut bytes = std::fs::read(table).unwrap();
+        bytes[100] ^= 1;
+        std::fs::write(table, bytes).unwrap();
+    })
+}
+
+/// Writes keys, and restarts the first node after `harm` has changed its largest table.
+fn harmed(nodes: usize, flags: &[&str], harm: fn(&Path)) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, flags);
     cluster.nodes[0].say("SET begin 1").unwrap();
     cluster.heal();
@@ -27,9 +37,7 @@ fn damaged(nodes: usize, flags: &[&str]) -> Cluster {
     let files = std::fs::read_dir(node.data()).unwrap().map(|entry| entry.unwrap().path());
     let tables = files.filter(|path| path.extension().is_some_and(|ending| ending == "sst"));
     let largest = tables.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
-    let mut bytes = std::fs::read(&largest).unwrap();
-    bytes[100] ^= 1;
-    std::fs::write(largest, bytes).unwrap();
+    harm(&largest);
     cluster.restart(0);
     cluster.nodes[0].until("be ready", |node| http(node, "/readyz").0 == 200);
     cluster
@@ -74,4 +82,13 @@ fn a_join_waits_until_the_loss_of_unreadable_keys_is_accepted() {
     let accepted = esker_cluster(second.settings.addresses.http, &["accept-loss"]);
     assert!(accepted.status.success(), "{accepted:?}");
     second.until("join", |node| http(node, "/readyz").0 == 200);
+}
+
+#[test]
+fn a_member_starts_without_a_table_and_gets_its_keys_back() {
+    let mut cluster = harmed(3, &["--scrub-rate", "0"], |table| std::fs::remove_file(table).unwrap());
+    cluster.nodes[0].until("report the table", |node| http(node, "/status").1.contains("damaged_table"));
+    for n in 0..KEYS {
+        assert_eq!(cluster.nodes[0].say(&format!("GET key-{n}")).unwrap().text(), value(n));
+    }
 }
