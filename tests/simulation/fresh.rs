@@ -4,7 +4,7 @@
 use crate::linearizable::CHANGES;
 use crate::plan::{FOCUSES, Focus, Plan};
 use crate::seeds::{from_environment, run_all};
-use crate::{collections, linearizable, print, recovery, replay};
+use crate::{bad_tables, collections, linearizable, print, recovery, replay};
 use esker::random::Random;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -13,6 +13,9 @@ const DEFAULT_SECONDS: u64 = 60;
 /// A plan of any kind that the other tests run, with backups and silent damage. The seed decides the kind
 /// too.
 fn any_plan(seed: u64) -> Plan {
+    if bad_tables::is_drawn(seed) {
+        return bad_tables::plan(seed);
+    }
     let mut random = Random::new(seed);
     let plan = match random.below(16) {
         0..4 => Plan::of(seed),

@@ -21,8 +21,8 @@ use std::time::Duration;
 pub(crate) const STORE: &str = "store";
 
 /// The engine keyspaces of the records, and of the values that are stored separately.
-const HEADS: &str = "default.heads";
-const BODIES: &str = "default.bodies";
+pub(crate) const HEADS: &str = "default.heads";
+pub(crate) const BODIES: &str = "default.bodies";
 
 /// How long other members take to learn the mark of a store, a number that grows with each of its writes.
 const TELLING: Duration = Duration::from_secs(3);

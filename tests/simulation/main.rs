@@ -10,6 +10,7 @@
 
 mod atomic;
 mod availability;
+mod bad_tables;
 mod budget;
 mod checkers;
 mod clocks;

@@ -294,6 +294,8 @@ pub(crate) struct Plan {
     pub(crate) flaw: Option<Flaw>,
     /// Whether there are backups, and silent damage during joins.
     pub(crate) has_upkeep: bool,
+    /// Whether the schedule is one of [`crate::bad_tables`], instead of one with clients and faults.
+    pub(crate) has_bad_tables: bool,
     pub(crate) periods: Periods,
 }
 
@@ -459,6 +461,7 @@ impl Plan {
             is_untagged: false,
             flaw: None,
             has_upkeep: false,
+            has_bad_tables: false,
             periods: PERIODS,
         }
     }

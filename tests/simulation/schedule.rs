@@ -6,7 +6,7 @@ use crate::plan::{Focus, Plan};
 use crate::trace::{Trace, TraceMode};
 use crate::workload::KEYSPACE;
 use crate::world::{ScheduledEvent, World};
-use crate::{checkers, history::OpId};
+use crate::{bad_tables, checkers, history::OpId};
 use checkers::equal_copies;
 use esker::{Durability, Slice};
 use esker_cluster::causality::{Period, millis_of};
@@ -39,6 +39,13 @@ const MENDED: &str = "damaged tables are replaced";
 /// Runs the schedule of a plan.
 pub(crate) fn run(plan: Plan, keep: TraceMode) -> ScheduleResult {
     let mut world = World::new(plan, keep);
+    if world.plan.has_bad_tables {
+        if world.form() {
+            bad_tables::run(&mut world);
+        }
+        let World { history, trace, events, faults, .. } = world;
+        return ScheduleResult { violations: history.seen.clone(), history, trace, events, faults };
+    }
     if world.form() {
         world.work();
         world.heal();
