@@ -185,7 +185,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/cluster/message/encoding",
-        "malformed proto < field < causal cluster envelope frame gossip replica request",
+        "malformed < field < causal cluster envelope frame gossip replica request",
     ),
     ("src/cluster/rebuild", "damage ending gathered known pace promises share throttle < storing < asking"),
     ("src/cluster/replica", "pending < clear < questions"),

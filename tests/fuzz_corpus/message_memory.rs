@@ -31,7 +31,8 @@ fn message(kind: u64, seed: u64) -> Vec<u8> {
 #[test]
 fn reading_a_message_takes_a_small_multiple_of_its_bytes() {
     let _alone = ALONE.lock();
-    // A page answer (field 13) whose page (field 3) has 65,536 records of two bytes, each without key and set.
+    // A page answer (field 13) whose page (field 3) has 65,536 records of two bytes, each without key and
+    // set.
     let mut dense = vec![0x6a, 0x84, 0x80, 0x08, 0x1a, 0x80, 0x80, 0x08];
     dense.extend_from_slice(&[0x0a, 0].repeat(65_536));
     let dense = sealed(dense);

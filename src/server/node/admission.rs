@@ -1,8 +1,8 @@
 //! [`Admission`]: which other nodes this one talks to. `proto/peer.proto` specifies the handshake.
 //!
-//! A node reads and writes all keys, so it must prove as much as a client with all rights: by a certificate of
-//! the cluster's authority, or by a secret. Both ends of a connection check the other, because whoever takes
-//! the address of a member would otherwise be sent its writes.
+//! A node reads and writes all keys, so it must prove as much as a client with all rights: by a certificate
+//! of the cluster's authority, or by a secret. Both ends of a connection check the other, because whoever
+//! takes the address of a member would otherwise be sent its writes.
 //!
 //! The caller proves itself first. So a stranger that connects gets nothing from which to guess the secret.
 
@@ -44,7 +44,8 @@ pub(crate) struct Challenges<'a> {
 }
 
 impl Challenges<'_> {
-    /// What the caller signs. It differs from what the callee signs, so nobody can return a proof to its author.
+    /// What the caller signs. It differs from what the callee signs, so nobody can return a proof to its
+    /// author.
     fn of_caller(&self) -> Vec<u8> {
         [b"caller", self.callee, self.caller].concat()
     }

@@ -267,8 +267,8 @@ impl NodeHandle {
     /// Receives messages from another node. Waits while too many earlier messages are not handled yet.
     ///
     /// # Errors
-    /// If a message was damaged, or the node is stopped. An intact message that this node cannot use is dropped,
-    /// as if the network had lost it.
+    /// If a message was damaged, or the node is stopped. An intact message that this node cannot use is
+    /// dropped, as if the network had lost it.
     pub async fn receive(&self, frames: Vec<Bytes>) -> Result<(), FrameFault> {
         let traffic = &self.shared.traffic;
         let (mut messages, mut bytes, mut fault) = (Vec::with_capacity(frames.len()), 0, None);

@@ -124,7 +124,8 @@ fn unknown_fields_are_ignored_at_any_depth() {
         add_unknown_field(&mut bytes);
         assert_eq!(decode(&bytes), Ok(envelope(kind, 0)));
     }
-    // Protobuf merges the occurrences of a field. So this adds to the set of the write, and to its sender's cluster.
+    // Protobuf merges the occurrences of a field. So this adds to the set of the write, and to its sender's
+    // cluster.
     let sent = write("key".into(), vec!["value".into()]);
     let packed: proto::Envelope = sent.pack();
     let unknown = field(99, b"later");

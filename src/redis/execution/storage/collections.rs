@@ -81,8 +81,8 @@ impl Storage<'_> {
         }
     }
 
-    /// Whether `collection` is a list that stays one value as long as it fits into a pair. It does if `key` is
-    /// so long that a header or the key of a page could exceed a limit.
+    /// Whether `collection` is a list that stays one value as long as it fits into a pair. It does if `key`
+    /// is so long that a header or the key of a page could exceed a limit.
     fn keeps_short(&self, key: &[u8], collection: &Collection) -> bool {
         let options = &self.collections.options;
         let is_key_long = key.len() + PAGING_BYTES > options.max_pair_bytes.min(options.max_key_bytes) / 2;

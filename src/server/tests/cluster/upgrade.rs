@@ -1,5 +1,5 @@
-//! A cluster of 0.1.4 is upgraded by the steps of the changelog. `tests/upgrade/run` builds the old binary and
-//! runs these tests.
+//! A cluster of 0.1.4 is upgraded by the steps of the changelog. `tests/upgrade/run` builds the old binary
+//! and runs these tests.
 
 use super::cluster::{Cluster, http, info};
 use super::growing::{drain, joins, members, wait_until_grown};
