@@ -37,6 +37,7 @@ mod config;
 pub mod consensus;
 pub mod coordinator;
 mod event;
+mod expiring;
 pub mod formation;
 mod handoff;
 mod id;

@@ -3,6 +3,7 @@
 
 use crate::component::{Component, with_component};
 use crate::event::{Effect, Moment, Notice, RequestId, Ticket};
+use crate::expiring::ExpiringWrites;
 use crate::id::{Address, NodeId};
 use crate::message::{Envelope, Message, QuestionId, WantedChange};
 use crate::request::Response;
@@ -22,8 +23,11 @@ pub(crate) struct Sender {
     /// Messages to the node itself.
     pub(crate) local: VecDeque<Message>,
     pub(crate) last_number: u64,
-    /// How far the time of writes is ahead of the time of day in this step, in milliseconds.
+    /// How far the time of writes is ahead of that of [`Outbox::now`] in this step, in milliseconds.
     pub(crate) ahead_millis: u64,
+    /// The likeliest time of day in this step, in milliseconds since 1970.
+    pub(crate) estimate_millis: u64,
+    pub(crate) expiring: ExpiringWrites,
     /// Why the node has stopped.
     pub(crate) stopped: Option<String>,
 }
@@ -37,6 +41,8 @@ impl Sender {
             local: VecDeque::new(),
             last_number: 0,
             ahead_millis: 0,
+            estimate_millis: 0,
+            expiring: ExpiringWrites::default(),
             stopped: None,
         }
     }
@@ -58,7 +64,7 @@ impl Sender {
 
 /// Collects the effects of one step.
 pub(crate) struct Outbox<'a> {
-    /// With the time of day that the members agree on.
+    /// With the time of day that has surely been reached.
     pub(crate) now: Moment,
     pub(crate) sender: &'a mut Sender,
     effects: &'a mut Vec<Effect>,
@@ -106,13 +112,14 @@ impl Outbox<'_> {
     /// message on.
     #[inline]
     pub(crate) fn pass_on(&mut self, to: &Address, reply_to: Address, message: Message) {
-        let Sender { cluster, me, .. } = *self.sender;
-        let envelope = Envelope { cluster, from: me, reply_to, message };
+        let Sender { cluster, me, estimate_millis, .. } = *self.sender;
+        let envelope = Envelope { cluster, from: me, reply_to, sent_millis: estimate_millis, message };
         self.effects.push(Effect::Send { to: to.clone(), envelope });
     }
 
     /// Answers a client.
     pub(crate) fn respond(&mut self, id: RequestId, response: Response) {
+        let response = self.sender.expiring.review(id, response);
         self.effects.push(Effect::Respond { id, response });
     }
 

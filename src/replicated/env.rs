@@ -24,7 +24,7 @@ pub trait Env: Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Response> + Send;
 
-    /// The time by which keys expire, in milliseconds since 1970.
+    /// A time that has surely been reached, by which keys expire. In milliseconds since 1970.
     fn now_ms(&self) -> u64 {
         esker_redis::value::now_ms()
     }

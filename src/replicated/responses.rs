@@ -26,7 +26,8 @@ pub const NO_KEYSPACE: ErrorReply = ErrorReply::fixed(
 pub const STOPPING: ErrorReply =
     ErrorReply::fixed("ERR the connection is being closed; it is unknown whether the command was executed");
 
-fn rejected(rejection: Rejection) -> ErrorReply {
+/// The error for a request that had no effect.
+pub fn rejected(rejection: Rejection) -> ErrorReply {
     let code = match rejection {
         Rejection::Unavailable { .. } | Rejection::NotReady(_) => "CLUSTERDOWN",
         Rejection::Timeout { .. } => "TIMEOUT",

@@ -151,7 +151,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/cluster",
         "component id random tree window < bytes < causality ring < config consensus membership < store < request \
-         state < stored_state < cluster_view message < event < clocks outbox < formation handoff rebuild replica < anti_entropy \
+         state < stored_state < cluster_view message < event < expiring < clocks outbox < formation handoff rebuild replica < anti_entropy \
          coordinator < settling < node",
     ),
     (
@@ -164,7 +164,7 @@ const FLOORS: &[(&str, &str)] = &[
         "src/cluster/causality",
         "dot hybrid_clock < period sibling vector_clock < context shift < sibling_set < overwrite rewrite",
     ),
-    ("src/cluster/clocks", "time_of_day write_time"),
+    ("src/cluster/clocks", "time_of_day write_time < wall_clocks"),
     ("src/cluster/consensus", "ballot < group promises tally"),
     (
         "src/cluster/coordinator",

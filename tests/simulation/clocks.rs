@@ -27,18 +27,78 @@ const DISAGREE: u64 = 7_000;
 /// How long the nodes may take to report a wrong clock.
 const NOTICE_TIME: Duration = Duration::from_secs(10);
 
+const LONGEST_SLEEP: Duration = Duration::from_secs(8);
+
+/// Machines that start together do so within this time.
+const LONGEST_START: Duration = Duration::from_millis(600);
+
 impl World {
     /// Sets the clock of `target`, of most machines or of all wrong for some time.
     pub(crate) fn wrong_clocks(&mut self, target: MachineId, lasting: Duration) {
         let count = self.plan.machines.len();
         let wrong = [1, count / 2 + 1, count][self.random.index(3)];
-        let machines: Vec<MachineId> = (target..target + wrong).map(|id| id % count).collect();
+        let machines: Vec<MachineId> = match self.plan.only_wrong_clock {
+            Some(machine) => vec![machine],
+            None => (target..target + wrong).map(|id| id % count).collect(),
+        };
+        self.set_clocks(machines, lasting);
+    }
+
+    /// Sets the clocks of these machines wrong, all by the same span.
+    fn set_clocks(&mut self, machines: Vec<MachineId>, lasting: Duration) {
         let ahead = JUMPS[self.random.index(JUMPS.len())] * if self.random.chance(500) { 1 } else { -1 };
         self.trace.note(self.now, || format!("the clocks of {machines:?} are {ahead} ms ahead"));
         machines.iter().for_each(|id| self.machines[*id].ahead_millis = ahead);
         // A period is settled only under clocks that are wrong for longer.
         let lasting = if self.random.chance(300) { lasting * 5 } else { lasting };
         self.after(lasting, ScheduledEvent::FaultEnd(FaultEnd::Clocks(machines)));
+    }
+
+    /// Lets a machine sleep, unless it does or is down.
+    pub(crate) fn sleep(&mut self, target: MachineId) {
+        let lasting = self.random.time(Duration::ZERO, LONGEST_SLEEP);
+        self.sleep_for(target, lasting);
+    }
+
+    /// Returns whether the machine was awake.
+    fn sleep_for(&mut self, target: MachineId, lasting: Duration) -> bool {
+        let (machine, end) = (&mut self.machines[target], self.now + lasting);
+        if machine.process.is_none() || machine.paused_until > self.now {
+            return false;
+        }
+        machine.sleeps.push(self.now..end);
+        machine.paused_until = end;
+        machine.resumed_at = end;
+        // This client is served before the node hears anything.
+        self.at(end, ScheduledEvent::Lease(target));
+        true
+    }
+
+    /// Lets a machine sleep, so that its wall clock is behind afterwards.
+    pub(crate) fn freeze(&mut self, target: MachineId) {
+        let target = self.plan.only_wrong_clock.unwrap_or(target);
+        let lasting = self.random.time(Duration::ZERO, LONGEST_SLEEP);
+        if self.sleep_for(target, lasting) {
+            self.machines[target].ahead_millis -= lasting.as_millis() as i64;
+            self.after(2 * lasting, ScheduledEvent::FaultEnd(FaultEnd::Clocks(vec![target])));
+        }
+    }
+
+    /// Starts all machines again. Each clock that may be wrong gets an error of its own.
+    pub(crate) fn restart_all(&mut self) {
+        for machine in 0..self.machines.len() {
+            self.crash(machine, Loss::Process);
+            let is_wrong = match self.plan.only_wrong_clock {
+                Some(only) => machine == only,
+                None => self.random.chance(500),
+            };
+            if is_wrong {
+                self.set_clocks(vec![machine], LONGEST_SLEEP);
+            }
+            let delay = self.random.time(Duration::ZERO, LONGEST_START);
+            self.after(delay, ScheduledEvent::Start(machine));
+            self.after(delay, ScheduledEvent::Lease(machine));
+        }
     }
 
     /// Checks that every node reports clocks that still disagree, and then corrects them.

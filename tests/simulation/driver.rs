@@ -46,7 +46,7 @@ impl World {
     pub(crate) fn schedule_tick(&mut self, id: MachineId) {
         let now = self.now;
         let machine = &mut self.machines[id];
-        let (life, before, moment) = (machine.life, machine.switched_on_before(), machine.moment(now));
+        let (life, before, moment) = (machine.life, machine.monotonic_lead(now), machine.moment(now));
         let Some(process) = &mut machine.process else { return };
         let wake = process.node.next_wake(moment).saturating_sub(before).max(now);
         if process.wake_at.is_none_or(|at| wake < at) {

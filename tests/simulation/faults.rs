@@ -120,6 +120,7 @@ impl World {
                     0 => self.random.below(4_000) as i64 - 2_000,
                     _ => self.random.below(3_600_000) as i64 - 1_800_000,
                 };
+                let target = self.plan.only_wrong_clock.unwrap_or(target);
                 let skew = &mut self.machines[target].plan.skew_millis;
                 *skew = (*skew + jump).clamp(-3_600_000, 3_600_000);
             }
@@ -127,6 +128,9 @@ impl World {
                 let while_ = self.short_while();
                 self.wrong_clocks(target, while_);
             }
+            FaultKind::Sleep => self.sleep(target),
+            FaultKind::Freeze => self.freeze(target),
+            FaultKind::RestartOfAll => self.restart_all(),
             FaultKind::Repair if self.budget.may_destroy(target) => self.repair(target),
             FaultKind::NextDisk if !self.replaces_disks => {
                 self.replaces_disks = true;

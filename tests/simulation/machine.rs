@@ -14,6 +14,7 @@ use esker_cluster::{Address, Moment, Ticket};
 use esker_cluster::{Node, NodeConfig, Protection};
 use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,6 +75,8 @@ pub(crate) struct Machine {
     pub(crate) born: u64,
     /// How far its wall clock is ahead, in milliseconds, until somebody corrects it.
     pub(crate) ahead_millis: i64,
+    /// The times at which it has slept since its process started.
+    pub(crate) sleeps: Vec<Range<Duration>>,
     /// The latest time that its wall clock has shown.
     pub(crate) shown_millis: Cell<u64>,
     /// Its previous addresses.
@@ -135,6 +138,7 @@ impl Machine {
             continuity: Continuity { fingerprint: random.next(), boot: random.next() },
             born: random.next(),
             ahead_millis: 0,
+            sleeps: Vec::new(),
             shown_millis: Cell::new(0),
             former: Vec::new(),
             life: 0,
@@ -159,23 +163,30 @@ impl Machine {
 
     /// The time on its clocks.
     pub(crate) fn moment(&self, now: Duration) -> Moment {
-        // Machines were switched on at different times.
-        let monotonic = now + self.switched_on_before();
+        let monotonic = now + self.monotonic_lead(now);
         let wall = BEGINNING + now.as_millis() as i64 + self.plan.skew_millis + self.ahead_millis;
         let wall_millis = wall.max(0) as u64;
         self.shown_millis.set(self.shown_millis.get().max(wall_millis));
         Moment { monotonic, wall_millis }
     }
 
-    /// The time by which a server would set expiries.
+    /// The time by which a server would set expiries. `None` if it would refuse to.
+    pub(crate) fn known_time(&self, now: Duration) -> Option<u64> {
+        self.process.as_ref()?.node.time_of_day().known(self.moment(now))
+    }
+
+    /// The time of day, as far as its node can tell.
     pub(crate) fn time_of_day(&self, now: Duration) -> u64 {
         let agreed = self.process.as_ref().map(|process| process.node.time_of_day());
-        agreed.unwrap_or_default().at(self.moment(now))
+        agreed.unwrap_or_default().estimate(self.moment(now))
     }
 
     /// How far its monotonic clock is ahead of the schedule's time.
-    pub(crate) fn switched_on_before(&self) -> Duration {
-        Duration::from_secs(1_000 * (self.id as u64 + 1))
+    pub(crate) fn monotonic_lead(&self, now: Duration) -> Duration {
+        // Machines were switched on at different times.
+        let switched_on_before = Duration::from_secs(1_000 * (self.id as u64 + 1));
+        let slept = self.sleeps.iter().map(|sleep| now.min(sleep.end) - sleep.start);
+        switched_on_before - slept.sum()
     }
 
     /// Starts the process. If it belongs to no cluster yet, it asks these addresses to join.
@@ -263,6 +274,7 @@ impl Machine {
         self.process = None;
         self.life += 1;
         self.paused_until = Duration::ZERO;
+        self.sleeps.clear();
     }
 
     /// Closes the store and ends the process.

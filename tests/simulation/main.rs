@@ -21,6 +21,7 @@ mod faults;
 mod fresh;
 mod gone_for_good;
 mod history;
+mod leases;
 mod leavers;
 mod linearizable;
 mod machine;

@@ -124,6 +124,12 @@ pub(crate) enum FaultKind {
     ClockJump,
     /// The wall clocks of one machine, of most or of all are seconds to decades off for some time.
     WrongClock,
+    /// The machine sleeps. Its monotonic clock stands still, and its wall clock goes on.
+    Sleep,
+    /// The machine sleeps, and both its clocks stand still, as in a virtual machine that is paused.
+    Freeze,
+    /// All machines start again at about the same time, with any clocks.
+    RestartOfAll,
     /// Files of the store are lost, and it is repaired.
     Repair,
     /// The disks of all machines are replaced one after another, each when the previous node says that a node
@@ -162,6 +168,9 @@ const EVERYTHING: &[(FaultKind, u32)] = &[
     (FaultKind::LossyNetwork, 3),
     // Last and with the weight 0, so that schedules with another focus stay the same.
     (FaultKind::DamagedTable, 0),
+    (FaultKind::Sleep, 0),
+    (FaultKind::Freeze, 0),
+    (FaultKind::RestartOfAll, 0),
 ];
 
 /// The kinds that destroy nothing.
@@ -219,7 +228,14 @@ impl Focus {
                 (K::DamagedTable, 40),
                 (K::SlowDisk, 15),
             ],
-            Focus::Clocks => &[(K::ClockJump, 60), (K::WrongClock, 30), (K::Pause, 10)],
+            Focus::Clocks => &[
+                (K::ClockJump, 60),
+                (K::WrongClock, 30),
+                (K::Pause, 10),
+                (K::Sleep, 15),
+                (K::Freeze, 10),
+                (K::RestartOfAll, 10),
+            ],
             Focus::Repairs => &[(K::Repair, 100), (K::PutBack, 20), (K::LossyNetwork, 60), (K::Isolate, 40)],
             Focus::NewDisks => &[(K::NextDisk, 300)],
             Focus::Addresses => &[(K::Move, 60), (K::Stop, 20), (K::Isolate, 10)],
@@ -296,6 +312,8 @@ pub(crate) struct Plan {
     pub(crate) has_upkeep: bool,
     /// Whether the schedule is one of [`crate::bad_tables`], instead of one with clients and faults.
     pub(crate) has_bad_tables: bool,
+    /// If set, no other machine's clock is ever wrong, and clients take `leases`.
+    pub(crate) only_wrong_clock: Option<usize>,
     pub(crate) periods: Periods,
 }
 
@@ -462,6 +480,7 @@ impl Plan {
             flaw: None,
             has_upkeep: false,
             has_bad_tables: false,
+            only_wrong_clock: None,
             periods: PERIODS,
         }
     }

@@ -173,6 +173,7 @@ impl World {
     /// Handles an answer.
     pub(crate) fn answered(&mut self, machine: MachineId, op: OpId, response: Response) {
         self.trace.note(self.now, || format!("machine {machine} answers {op}: {}", short(&response)));
+        let Some(response) = self.answer_lease(machine, op, response) else { return };
         let Some(response) = self.answer_server(machine, op, response) else { return };
         if self.plan.has_collections && !self.requests.waiting.contains_key(&op) {
             // The server that has asked is gone.

@@ -116,6 +116,9 @@ impl World {
             Focus::Recovery => self.begin_recovery(),
             _ => self.begin_changes(),
         }
+        if self.plan.only_wrong_clock.is_some() {
+            self.next_lease();
+        }
         if self.plan.has_upkeep {
             self.begin_upkeep();
         }

@@ -8,6 +8,7 @@ use crate::budget::Budget;
 use crate::collections::CollectionClients;
 use crate::faults::FaultEnd;
 use crate::history::{History, KeyFacts, KeyIndex, MachineId, OpId, Violation};
+use crate::leases::Leases;
 use crate::machine::Machine;
 use crate::network::Network;
 use crate::outage::Outage;
@@ -52,6 +53,10 @@ pub(crate) enum ScheduledEvent {
     Client(usize),
     /// A client's timeout ends.
     GiveUp(OpId),
+    /// A client of this machine takes a lease.
+    Lease(MachineId),
+    /// The next lease is due.
+    NextLease,
     /// A keyspace is defined.
     Define,
     /// The keyspace is cleared.
@@ -90,6 +95,7 @@ impl ScheduledEvent {
     fn is_for(&self) -> Option<MachineId> {
         match self {
             ScheduledEvent::Deliver { to, .. } => Some(*to),
+            ScheduledEvent::Lease(machine) => Some(*machine),
             ScheduledEvent::Wake { machine, .. }
             | ScheduledEvent::Ask { machine, .. }
             | ScheduledEvent::Ingest { machine, .. }
@@ -118,6 +124,7 @@ pub(crate) struct World {
     pub(crate) clients: Clients,
     pub(crate) requests: Requests,
     pub(crate) collections: CollectionClients,
+    pub(crate) leases: Leases,
     pub(crate) budget: Budget,
     /// The newest cluster state that any store has.
     pub(crate) state: Option<ClusterState>,
@@ -172,6 +179,7 @@ impl World {
             clients,
             requests: Requests::default(),
             collections: CollectionClients::default(),
+            leases: Leases::default(),
             budget: Budget::default(),
             state: None,
             epochs: BTreeMap::new(),
@@ -260,6 +268,8 @@ impl World {
             ScheduledEvent::Serve { machine, life } => self.serve(machine, life),
             ScheduledEvent::Client(client) => self.client(client),
             ScheduledEvent::GiveUp(op) => self.give_up(op),
+            ScheduledEvent::Lease(machine) => self.use_leases(machine),
+            ScheduledEvent::NextLease => self.next_lease(),
             ScheduledEvent::Define => self.define(),
             ScheduledEvent::Clear => self.clear(),
             ScheduledEvent::Fault => self.fault(),

@@ -2,7 +2,7 @@
 //!
 //! | time | decides | follows |
 //! |---|---|---|
-//! | [time of day](time_of_day) | when values expire | the clocks of the majority, forth and back |
+//! | [time of day](wall_clocks) | when values expire | the median of the members' clocks, forth and back |
 //! | [time of writes](write_time) | counters, ballots, periods | the time of day, but never back |
 //!
 //! The two are equal until a counter comes from a clock that is ahead, or clocks are set back. From then on
@@ -10,16 +10,18 @@
 //! settled. The members agree on that [`Shift`], and add it to expiry times before they remove a value.
 
 mod time_of_day;
+mod wall_clocks;
 mod write_time;
 
 pub use time_of_day::TimeOfDay;
+pub(crate) use wall_clocks::Standstill;
 
 use crate::causality::{Periods, Shift};
 use crate::event::Moment;
 use crate::id::NodeId;
 use crate::membership::{ClockNote, Gossip, Target};
 use std::time::Duration;
-use time_of_day::WallClocks;
+use wall_clocks::WallClocks;
 use write_time::WriteTime;
 
 /// How long a shift must be wrong before the node proposes another. Each one costs a recount of the digests.
@@ -46,15 +48,29 @@ impl Clocks {
         Clocks { shift, ..Clocks::default() }
     }
 
-    /// Takes the number of members, and whether each node is up. That is `None` for one that is no member.
-    pub(crate) fn follow(&mut self, members: usize, is_up: impl Fn(NodeId) -> Option<bool>) {
-        self.walls.follow(members, is_up);
+    /// Takes the number of members, and which nodes are members that are up.
+    pub(crate) fn follow(&mut self, members: usize, is_up: impl Fn(NodeId) -> bool, now: Duration) {
+        self.walls.follow(members, is_up, now);
+        // The driver of the only member also writes to the store directly, by its wall clock.
         self.runs_ahead = members > 1;
     }
 
-    /// How far the time of writes is ahead of the time of day `now`, in milliseconds.
-    pub(crate) fn ahead_millis(&self, now: Moment) -> u64 {
-        if self.runs_ahead { self.writes.at(now) - now.wall_millis } else { 0 }
+    /// The time by which expiries are judged in this step.
+    pub(crate) fn reached(&self, now: Duration) -> Moment {
+        let own = self.walls.own_moment(now);
+        Moment { wall_millis: self.walls.time_of_day().reached(own), ..own }
+    }
+
+    /// The likeliest time of day in this step.
+    pub(crate) fn estimate(&self, now: Duration) -> Moment {
+        let own = self.walls.own_moment(now);
+        Moment { wall_millis: self.walls.time_of_day().estimate(own), ..own }
+    }
+
+    /// The time of writes in this step, in milliseconds since 1970.
+    pub(crate) fn write_millis(&self, now: Duration) -> u64 {
+        let estimate = self.estimate(now);
+        if self.runs_ahead { self.writes.at(estimate) } else { estimate.wall_millis }
     }
 
     /// The note that tells `target` of this node's clocks.
@@ -63,32 +79,32 @@ impl Clocks {
             shift: self.shift,
             floor_millis: self.writes.floor(now),
             monotonic_millis: now.as_millis() as u64,
-            confirmed_millis: self.walls.confirmed_millis(now),
-            echo_millis: match target {
+            agreed_millis: self.walls.agreed_millis(now),
+            echo: match target {
                 Target::Node(node) => self.walls.echo(*node, now),
                 Target::Address(_) => None,
             },
         }
     }
 
-    pub(crate) fn on_gossip(&mut self, gossip: &Gossip, now: Moment) {
+    /// Takes the gossip of another member.
+    pub(crate) fn on_gossip(&mut self, gossip: &Gossip, now: Duration) -> Option<Standstill> {
         let (info, note) = (&gossip.from.info, gossip.clocks);
-        self.walls.hear(info.id, Moment { wall_millis: info.wall_ms, ..now }, Some(note));
         self.shift = self.shift.max(note.shift);
-        self.writes.hear(note.floor_millis, now);
+        self.writes.hear(note.floor_millis, self.estimate(now));
+        self.walls.hear(info.id, info.wall_ms, &note, now)
     }
 
     /// Returns the shift that the store should have. Proposes a new one if the last has been wrong for a
     /// while.
-    pub(crate) fn tick_shift(&mut self, periods: Periods, now: Moment) -> Shift {
+    pub(crate) fn tick_shift(&mut self, periods: Periods, now: Duration) -> Shift {
+        let now = self.estimate(now);
         self.writes.shift_millis = self.shift.millis(periods);
         let (write_millis, period_millis) = (self.writes.at(now), 1 << periods.log2_millis);
         let actual = write_millis - now.wall_millis;
         let is_wrong = actual.abs_diff(self.writes.shift_millis) > period_millis + MARGIN_MILLIS;
         // Members with different times of day would outbid each other for ever.
-        let walls = &self.walls;
-        let is_common = || walls.has_majority() && walls.has_heard_all();
-        if !is_wrong || !is_common() {
+        if !is_wrong || !self.walls.is_common() {
             self.wrong_since = None;
         } else if now.monotonic >= *self.wrong_since.get_or_insert(now.monotonic) + PATIENCE {
             let since = periods.at(write_millis).max(self.shift.since.next());

@@ -53,6 +53,7 @@ pub use conflict::Conflict;
 pub use gossip::{Entry, Gossip, GossipError, OBSERVERS_MAX, Suspicion, Target};
 pub use info::{MemberInfo, Status};
 pub use member::{Liveness, Member};
+pub(crate) use note::Echo;
 pub use note::{ClockNote, Note, Vote};
 pub use progress::CopyProgress;
 pub use state::{Change, Membership};

@@ -54,8 +54,14 @@ pub struct ClockNote {
     /// The least time of writes.
     pub(crate) floor_millis: u64,
     pub(crate) monotonic_millis: u64,
-    /// The sender's time of day, if a majority has shown it. Its own wall clock may be wrong.
-    pub(crate) confirmed_millis: Option<u64>,
-    /// The receiver's last `monotonic_millis`, plus the time since that arrived.
-    pub(crate) echo_millis: Option<u64>,
+    /// The time that the sender has last known by the clocks of a majority. Its own wall clock may be wrong.
+    pub(crate) agreed_millis: Option<u64>,
+    pub(crate) echo: Option<Echo>,
+}
+
+/// What the receiver's clocks showed in its last gossip, plus the time since that arrived.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Echo {
+    pub(crate) monotonic_millis: u64,
+    pub(crate) wall_millis: u64,
 }

@@ -32,6 +32,8 @@ pub struct Envelope {
     pub from: NodeId,
     /// The address for answers.
     pub reply_to: Address,
+    /// The cluster's time as well as the sender could tell, in milliseconds since 1970.
+    pub sent_millis: u64,
     /// The message.
     pub message: Message,
 }

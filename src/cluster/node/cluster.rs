@@ -190,12 +190,33 @@ impl Cluster {
         self.view.follow(state);
     }
 
+    /// Tells the clocks which members there are.
+    pub(super) fn follow_members(&mut self, now: Duration) {
+        let members = &self.view.members;
+        let is_up = |node| members.contains_key(&node) && !self.peers.is_down(node);
+        self.clocks.follow(members.len(), is_up, now);
+    }
+
+    /// The gossip that asks other members for their clocks, while this node seeks the time.
+    pub(super) fn ask_for_time(&mut self, now: Duration) -> Vec<(Target, Gossip)> {
+        let Some(list) = &mut self.peers.list else { return Vec::new() };
+        let walls = &mut self.clocks.walls;
+        let due = walls.due_to_ask(self.view.others(), now);
+        let addresses = due.into_iter().filter_map(|node| self.view.address(node));
+        addresses.map(|address| list.introduce(address.to_string(), walls.own_millis)).collect()
+    }
+
+    /// Says that this node does not know the time, unless the reason is that most members are down.
+    pub(super) fn unknown_time_text(&self) -> Option<String> {
+        let up = self.view.members.keys().filter(|node| !self.peers.is_down(**node)).count();
+        let text = "this node does not know the time, because the clocks that it can read differ. It refuses writes \
+                    that expire, and values may outlive their expiry. Set the clocks, and start members that are down";
+        (self.clocks.walls.is_lost() && up >= majority(self.view.members.len())).then(|| text.to_owned())
+    }
+
     /// Compares this node's clock with the others, checks whether a majority can be reached, and finds the
     /// absent members.
     pub(super) fn tick(&mut self, out: &mut Outbox<'_>) {
-        let members = &self.view.members;
-        self.clocks
-            .follow(members.len(), |node| members.contains_key(&node).then(|| !self.peers.is_down(node)));
         let wrong_clock = self.own_clock_text();
         if !std::mem::replace(&mut self.has_warned_of_clock, wrong_clock.is_some())
             && let Some(text) = wrong_clock

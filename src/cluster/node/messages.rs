@@ -6,6 +6,7 @@ use super::address::{is_fenced, on_moved_member};
 use super::cluster::Cluster;
 use super::report::join_delay_text;
 use super::strangers::send_notice;
+use crate::clocks::Standstill;
 use crate::config::protected;
 use crate::coordinator::Requester;
 use crate::event::{Effect, Moment, Notice};
@@ -28,9 +29,16 @@ impl Node {
         } else {
             self.strangers.screen(envelope, cluster, &mut self.identity, out)
         };
-        let Some(Envelope { cluster: theirs, from, reply_to, message }) = screened else { return };
+        let Some(Envelope { cluster: theirs, from, reply_to, sent_millis, message }) = screened else {
+            return;
+        };
         if self.identity.is_blocked_by_isolation(&message) {
             return;
+        }
+        if matches!(message, Message::WriteAnswer { .. } | Message::ForwardAnswer { .. })
+            && let Some(Standstill) = cluster.clocks.walls.on_answer(sent_millis, now.monotonic)
+        {
+            out.sender.expiring.distrust();
         }
         // A message that arrives shows that its sender can be reached.
         cluster.view.unreachable.remove(&reply_to);
@@ -225,8 +233,12 @@ impl Node {
             member.periods = note.map(|note| note.periods);
             member.empty = !member.ready && note.is_none_or(|note| note.empty);
         }
-        if received.is_ok() && info.id != self.cluster.view.me {
-            self.cluster.clocks.on_gossip(gossip, now);
+        let is_of_member = self.cluster.view.others().any(|node| node == info.id);
+        if received.is_ok()
+            && is_of_member
+            && let Some(Standstill) = self.cluster.clocks.on_gossip(gossip, now.monotonic)
+        {
+            self.sender.expiring.distrust();
         }
         match received {
             Ok(changes) => self.on_round(now, answers, changes, effects),
@@ -295,6 +307,7 @@ impl Node {
         list.tell(note);
         let mut gossip = Vec::new();
         let changes = list.tick(now.monotonic, cluster.clocks.walls.own_millis, &mut gossip);
+        gossip.extend(cluster.ask_for_time(now.monotonic));
         self.on_round(now, gossip, changes, effects);
         if let Some(entry) = self.cluster.view.members.get_mut(&self.sender.me) {
             (entry.ready, entry.writable) = (ready, writable);

@@ -36,7 +36,7 @@ use crate::clocks::Clocks;
 use crate::cluster_view::ClusterView;
 use crate::component::{Component, component_of};
 use crate::config::{NodeConfig, protected};
-use crate::coordinator::{Coordinator, Requester};
+use crate::coordinator::Coordinator;
 use crate::event::{Effect, Event, Moment, Notice};
 use crate::formation::{Decisions, Formation, MIN_AGE, OtherStates, StoredState};
 use crate::handoff::Handoff;
@@ -137,7 +137,9 @@ impl Node {
         if let Some(why) = node.identity.missing_state_reason(&node.cluster) {
             node.sender.outbox(now, &mut initial).stop(why);
         }
+        node.cluster.clocks.walls.read(now);
         node.apply_state(now, &mut initial);
+        node.cluster.follow_members(now.monotonic);
         if node.cluster.view.members.len() == 1 {
             node.cluster.formation.hold_joins(now.monotonic + MIN_AGE);
         }
@@ -178,10 +180,8 @@ impl Node {
     /// Handles an event and appends the resulting effects to `effects`.
     pub fn step(&mut self, now: Moment, event: Event, effects: &mut Vec<Effect>) {
         effects.append(&mut self.initial_effects);
-        let now = self.cluster.clocks.walls.read(now);
-        if protected!(self.cluster.config, WrongClocks) {
-            self.sender.ahead_millis = self.cluster.clocks.ahead_millis(now);
-        }
+        self.cluster.clocks.walls.read(now);
+        let now = self.update_time(now.monotonic);
         if let Some(why) = &self.sender.stopped {
             if let Event::Request { id, .. } = event {
                 effects.push(Effect::Respond { id, response: Response::not_ready(why) });
@@ -199,18 +199,30 @@ impl Node {
         self.handle(now, event, effects);
         self.run_local(now, effects);
         if !concerns_only_requests {
+            // The event may have changed what the node knows of the time.
+            self.cluster.follow_members(now.monotonic);
+            let now = self.update_time(now.monotonic);
             self.tick(now, effects);
             self.run_local(now, effects);
         }
+    }
+
+    /// Gives the sender the times of this step. Returns the moment with the time by which expiries are judged.
+    fn update_time(&mut self, at: Duration) -> Moment {
+        let clocks = &self.cluster.clocks;
+        let (reached, estimate) = (clocks.reached(at), clocks.estimate(at));
+        let follows_counters = protected!(self.cluster.config, WrongClocks);
+        let write_millis = if follows_counters { clocks.write_millis(at) } else { estimate.wall_millis };
+        self.sender.estimate_millis = estimate.wall_millis;
+        self.sender.ahead_millis = write_millis - reached.wall_millis;
+        reached
     }
 
     fn handle(&mut self, now: Moment, event: Event, effects: &mut Vec<Effect>) {
         let (cluster, data, out) = (&mut self.cluster, &mut self.data, &mut self.sender.outbox(now, effects));
         match event {
             Event::Tick => {}
-            Event::Request { id, request } => {
-                self.queue.request(Requester::Client(id), request, cluster, data, out)
-            }
+            Event::Request { id, request } => self.queue.client_request(id, request, cluster, data, out),
             Event::Seal => cluster.formation.want_seal(out),
             Event::Recovered => data.replica.recovered(),
             Event::Leave => self.leave(now, effects),
@@ -310,6 +322,7 @@ impl Node {
         let timers = [
             data.coordinator.next_timer(),
             cluster.formation.next_timer(),
+            cluster.clocks.walls.next_timer(),
             data.handoff.next_timer(&cluster.view),
             data.copying.rebuild.as_ref().filter(|_| copies).and_then(|copy| copy.next_timer(&cluster.view)),
             cluster.peers.list.as_ref().map(|list| at + list.next_wake(at)),

@@ -51,7 +51,7 @@ impl Node {
         report::problems(&self.seen(), level)
     }
 
-    /// The time by which this node judges expiries. A driver should set them by the same.
+    /// What this node knows of the time. A driver sets expiries by [`TimeOfDay::known`], or not at all.
     pub fn time_of_day(&self) -> TimeOfDay {
         self.cluster.clocks.walls.time_of_day()
     }

@@ -1,11 +1,13 @@
-//! [`Queue`]: how a node begins requests. It coordinates them, or queues them until the ring is sealed or
-//! their keyspace has its new mode.
+//! [`Queue`]: how a node begins requests. It coordinates them, or queues them until the ring is sealed,
+//! their keyspace has its new mode, or the node's search for the time has ended.
 
 use super::cluster::Cluster;
 use super::data::Data;
 use crate::causality::Context;
+use crate::clocks::TimeOfDay;
 use crate::config::protected;
 use crate::coordinator::{MAX_TIMEOUT, Requester};
+use crate::event::RequestId;
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::outbox::Outbox;
@@ -17,7 +19,7 @@ use std::time::Duration;
 const PAUSED: &str = "the keyspace is getting another conflict mode, and takes no requests until all nodes have compared it: try \
                       again, or see `esker cluster status`";
 
-/// A request that waits for the ring to be sealed, or for the new mode of its keyspace.
+/// A request that waits for the ring to be sealed, for the new mode of its keyspace, or for the time.
 #[derive(Debug)]
 struct QueuedRequest {
     requester: Requester,
@@ -61,6 +63,24 @@ impl Queue {
         self.requests.iter().for_each(|queued| queued.requester.answer(Response::not_ready(why), out));
     }
 
+    /// Takes the request of one of this node's clients.
+    pub(super) fn client_request(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        cluster: &mut Cluster,
+        data: &mut Data,
+        out: &mut Outbox<'_>,
+    ) {
+        if request.operation.writes_expiry() {
+            if cluster.clocks.walls.has_just_stood_still(out.now.monotonic) {
+                return out.respond(id, Response::not_ready(TimeOfDay::UNKNOWN));
+            }
+            out.sender.expiring.insert(id);
+        }
+        self.request(Requester::Client(id), request, cluster, data, out);
+    }
+
     pub(super) fn request(
         &mut self,
         requester: Requester,
@@ -78,6 +98,10 @@ impl Queue {
             return self.hold(requester, request, cluster, out);
         }
         if cluster.formation.is_open() {
+            // Without the time, the request would find values that have expired.
+            if cluster.clocks.walls.is_sought() {
+                return self.push(requester, request, cluster, out);
+            }
             data.coordinate(cluster, out, |coordinator, env| coordinator.request(requester, request, env));
             return;
         }
@@ -108,15 +132,18 @@ impl Queue {
     /// queuing it would deadlock: the forwarding node waits for the answer, and the pause cannot end until
     /// that node's requests have ended.
     fn hold(&mut self, requester: Requester, request: Request, cluster: &Cluster, out: &mut Outbox<'_>) {
-        let rejection = if !requester.is_client() || request.timeout.is_zero() {
-            Rejection::NotReady(PAUSED.to_owned())
-        } else if self.requests.len() >= cluster.config.max_requests {
-            Rejection::Overloaded
-        } else {
-            let until = out.now.monotonic + request.timeout.min(MAX_TIMEOUT);
-            return self.requests.push_back(QueuedRequest { requester, request, until, probe: self.probe });
-        };
-        requester.answer(Response::Rejected(rejection), out);
+        if !requester.is_client() || request.timeout.is_zero() {
+            return requester.answer(Response::not_ready(PAUSED), out);
+        }
+        self.push(requester, request, cluster, out);
+    }
+
+    fn push(&mut self, requester: Requester, request: Request, cluster: &Cluster, out: &mut Outbox<'_>) {
+        if self.requests.len() >= cluster.config.max_requests {
+            return requester.answer(Response::Rejected(Rejection::Overloaded), out);
+        }
+        let until = out.now.monotonic + request.timeout.min(MAX_TIMEOUT);
+        self.requests.push_back(QueuedRequest { requester, request, until, probe: self.probe });
     }
 
     /// Starts the queued requests once a majority has the sealed ring. Until then, rejects requests that have
@@ -131,6 +158,14 @@ impl Queue {
                 request.timeout = until.saturating_sub(out.now.monotonic);
                 if is_paused(cluster, request.keyspace) {
                     self.hold(requester, request, cluster, out);
+                    continue;
+                }
+                if cluster.clocks.walls.is_sought() {
+                    if request.timeout.is_zero() {
+                        requester.answer(Response::not_ready(TimeOfDay::UNKNOWN), out);
+                    } else {
+                        self.push(requester, request, cluster, out);
+                    }
                     continue;
                 }
                 request.timeout = request.timeout.max(Duration::from_millis(1));

@@ -153,7 +153,13 @@ impl Bench {
 
     fn receive(&mut self, from: u64, message: Message) {
         let reply_to = Address::from(address(from).as_str());
-        self.step(Event::Received(Envelope { cluster: CLUSTER, from: NodeId(from), reply_to, message }));
+        self.step(Event::Received(Envelope {
+            cluster: CLUSTER,
+            from: NodeId(from),
+            reply_to,
+            sent_millis: WALL,
+            message,
+        }));
     }
 
     /// The result of a write at QUORUM with a long timeout.
@@ -452,7 +458,13 @@ fn a_member_with_data_only_reports_a_join_address_of_another_cluster() {
         let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
         bench.node.cluster.config.join = vec![address(sender)];
         let (reply_to, message) = (address(sender).as_str().into(), Message::Joined(Err("no".to_owned())));
-        bench.step(Event::Received(Envelope { cluster: CLUSTER + 1, from: NodeId(77), reply_to, message }));
+        bench.step(Event::Received(Envelope {
+            cluster: CLUSTER + 1,
+            from: NodeId(77),
+            reply_to,
+            sent_millis: WALL,
+            message,
+        }));
         assert!(bench.node.sender.stopped.is_none() && bench.store.identity().cluster == CLUSTER);
         assert_eq!(bench.problem("other_cluster", Level::Quorum).is_some(), reports);
     }

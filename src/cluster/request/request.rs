@@ -64,6 +64,16 @@ impl Operation {
             Operation::Get { .. } | Operation::Scan { .. } | Operation::Clear => false,
         }
     }
+
+    /// Whether the operation may write a value that expires.
+    pub(crate) fn writes_expiry(&self) -> bool {
+        let expires = |change: &Change| matches!(change, Change::Put { expires_at: Some(_), .. });
+        match self {
+            Operation::Write { change, .. } => expires(change),
+            Operation::Atomic { keys, .. } => keys.iter().filter_map(|key| key.change.as_ref()).any(expires),
+            Operation::Get { .. } | Operation::Scan { .. } | Operation::Clear => false,
+        }
+    }
 }
 
 /// A key of [`Operation::Atomic`].

@@ -107,7 +107,7 @@ impl Settling {
             // This promises nothing. Its outcome is the highest counter.
             out.store(Component::Settling, StoreOperation::PromiseAll(Ballot::default()));
         }
-        let shift = self.periods.map_or(self.shift, |periods| clocks.tick_shift(periods, out.now));
+        let shift = self.periods.map_or(self.shift, |periods| clocks.tick_shift(periods, out.now.monotonic));
         if self.storing.is_some() || out.now.monotonic < self.next_operation {
             return false;
         }

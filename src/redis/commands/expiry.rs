@@ -58,8 +58,13 @@ impl Conditions {
 fn expire_by(context: &mut CommandContext<'_>, args: Args<'_>, unit: TimeUnit) -> CommandResult {
     let conditions = Conditions::of(args.from(3))?;
     let number = integer(args.get(2))?;
+    if let Some(wait) = context.wait_for_time() {
+        return Ok(wait);
+    }
     let keyspace = &**context.keyspace;
-    let at = unit.moment(number, keyspace).ok_or_else(|| ErrorReply::expire_time(context.command.name))?;
+    let at = unit
+        .moment(number, keyspace.known_ms()?)
+        .ok_or_else(|| ErrorReply::expire_time(context.command.name))?;
     context.modify(args.get(1), &|stored, reply| {
         let is_allowed = stored.is_some_and(|stored| conditions.allow(stored.expires_at, at));
         reply.flag(is_allowed);

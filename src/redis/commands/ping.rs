@@ -24,8 +24,11 @@ pub(super) fn echo(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
 }
 
 pub(super) fn time(context: &mut CommandContext<'_>, _args: Args<'_>) -> CommandResult {
+    if let Some(wait) = context.wait_for_time() {
+        return Ok(wait);
+    }
     // Scripts compute expiries from the reply.
-    let of_keys = Duration::from_millis(context.keyspace.now_ms());
+    let of_keys = Duration::from_millis(context.keyspace.known_ms()?);
     let own = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let now = if own.abs_diff(of_keys) < SAME_TIME { own } else { of_keys };
     context.reply.array(2);

@@ -88,6 +88,9 @@ impl<'a> Options<'a> {
 pub(super) fn set(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (key, value) = (args.get(1), args.get(2));
     let options = Options::of(args.from(3), true)?;
+    if let Some(wait) = options.expires.and_then(|_| context.wait_for_time()) {
+        return Ok(wait);
+    }
     let expiry = options.expiry("set", &**context.keyspace)?;
     if !options.reads_value() && !options.keep {
         return context.put(&[Put { key, value, expires_at: expiry.after(None) }]);
@@ -121,6 +124,9 @@ pub(super) fn setnx(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
 }
 
 fn set_with_expiry(context: &mut CommandContext<'_>, args: Args<'_>, unit: TimeUnit) -> CommandResult {
+    if let Some(wait) = context.wait_for_time() {
+        return Ok(wait);
+    }
     let at = unit.expiry(args.get(2), context.command.name, &**context.keyspace)?;
     context.put(&[Put { key: args.get(1), value: args.get(3), expires_at: Some(at) }])
 }

@@ -29,16 +29,14 @@ impl TimeUnit {
         .map(|(_, unit)| unit)
     }
 
-    /// Converts to milliseconds since 1970. `None` on overflow.
-    pub(super) fn moment(self, number: i64, keyspace: &dyn Keyspace) -> Option<i64> {
+    /// Converts to milliseconds since 1970, if `now_ms` is the time. `None` on overflow.
+    pub(super) fn moment(self, number: i64, now_ms: u64) -> Option<i64> {
         let millis = match self {
             TimeUnit::Seconds | TimeUnit::AtSeconds => number.checked_mul(1000)?,
             TimeUnit::Millis | TimeUnit::AtMillis => number,
         };
         match self {
-            TimeUnit::Seconds | TimeUnit::Millis => {
-                millis.checked_add(i64::try_from(keyspace.now_ms()).ok()?)
-            }
+            TimeUnit::Seconds | TimeUnit::Millis => millis.checked_add(i64::try_from(now_ms).ok()?),
             TimeUnit::AtSeconds | TimeUnit::AtMillis => Some(millis),
         }
     }
@@ -52,7 +50,7 @@ impl TimeUnit {
         keyspace: &dyn Keyspace,
     ) -> Result<u64, ErrorReply> {
         let number = integer(number)?;
-        let moment = if number > 0 { self.moment(number, keyspace) } else { None };
+        let moment = if number > 0 { self.moment(number, keyspace.known_ms()?) } else { None };
         moment.and_then(|at| u64::try_from(at).ok()).ok_or_else(|| ErrorReply::expire_time(command))
     }
 }
@@ -67,9 +65,9 @@ mod tests {
         let keyspace =
             &crate::plain::PlainKeyspace::open(&db, "default", esker::Durability::Buffered).unwrap();
         for unit in [TimeUnit::Seconds, TimeUnit::AtSeconds] {
-            assert_eq!(unit.moment(i64::MAX, keyspace), None);
+            assert_eq!(unit.moment(i64::MAX, 1), None);
         }
-        assert_eq!(TimeUnit::Millis.moment(i64::MAX, keyspace), None);
+        assert_eq!(TimeUnit::Millis.moment(i64::MAX, 1), None);
         assert!(TimeUnit::Seconds.expiry(b"0", "set", keyspace).is_err());
         assert!(TimeUnit::Seconds.expiry(b"-5", "set", keyspace).is_err());
         assert_eq!(TimeUnit::AtSeconds.expiry(b"5", "set", keyspace), Ok(5000));

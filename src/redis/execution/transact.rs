@@ -95,6 +95,9 @@ fn begin(context: &CommandContext<'_>, remote: &dyn Remote, keys: &[&[u8]]) -> C
     {
         return Ok(context.after(preparation));
     }
+    if let Some(wait) = context.wait_for_time() {
+        return Ok(wait);
+    }
     let (attempt, keyspace) =
         (remote.begin(keys, context.access, context.command.name)?, context.keyspace.clone());
     let patience = remote.patience();

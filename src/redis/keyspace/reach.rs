@@ -44,6 +44,16 @@ pub trait Keyspace: Any + Pages {
         crate::value::now_ms()
     }
 
+    /// The same time, for a command that sets an expiry or gives the time away. Fails if it is only a guess.
+    fn known_ms(&self) -> Result<u64, ErrorReply> {
+        Ok(self.now_ms())
+    }
+
+    /// What such a command should wait for, if the time will be known soon.
+    fn search_for_time(&self) -> Option<Later<()>> {
+        None
+    }
+
     /// What must happen before the first write, such as the creation of the keyspace. The command then runs
     /// again, on the keyspace that its host has by then.
     fn preparation(&self) -> Option<Later<()>> {

@@ -132,7 +132,7 @@ pub(super) async fn visit(
 /// Counts the keys. If this node has a copy of every key, counts in the local store only.
 pub(super) async fn count(requester: &Requester) -> Result<KeyCounts, ErrorReply> {
     if requester.keyspace.has_every_key().await
-        && let now = requester.keyspace.node.now_ms()
+        && let now = requester.keyspace.node.reached_ms()
         && let Ok((keys, expiring)) = here(requester, move |store, id| store.count(id, now)).await
     {
         return Ok(KeyCounts { keys, expiring });

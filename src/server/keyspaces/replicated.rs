@@ -13,6 +13,7 @@ use esker_redis::keyspace::{
     wait_for,
 };
 use esker_replicated::pages;
+use esker_replicated::responses::rejected;
 use std::any::Any;
 use std::sync::Arc;
 
@@ -84,6 +85,15 @@ impl Pages for Replicated {
 impl Keyspace for Replicated {
     fn now_ms(&self) -> u64 {
         self.replicas.requester.keyspace.node.now_ms()
+    }
+
+    fn known_ms(&self) -> Result<u64, ErrorReply> {
+        self.replicas.requester.keyspace.node.known_ms().map_err(rejected)
+    }
+
+    fn search_for_time(&self) -> Option<Later<()>> {
+        let search = self.replicas.requester.keyspace.node.search_for_time()?;
+        Some(Box::pin(async { search.await.map_err(rejected) }))
     }
 
     fn reach(&self) -> Reach<'_> {

@@ -142,7 +142,7 @@ impl Env for Requester {
     }
 
     fn now_ms(&self) -> u64 {
-        self.keyspace.node.now_ms()
+        self.keyspace.node.reached_ms()
     }
 
     fn now() -> Instant {

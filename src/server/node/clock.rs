@@ -4,7 +4,7 @@ use super::identity::wall_millis;
 use esker_cluster::{Moment, TimeOfDay};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Tells the time to the driver and to connections.
 #[derive(Debug)]
@@ -31,9 +31,19 @@ impl Clock {
         }
     }
 
-    /// The cluster's time, in milliseconds since 1970.
-    pub(super) fn time_of_day(&self) -> u64 {
-        if self.has_others.load(Ordering::Relaxed) { self.agreed().at(self.read()) } else { wall_millis() }
+    /// Calls a method of [`TimeOfDay`] for the present moment.
+    pub(super) fn ask<T>(&self, question: impl FnOnce(TimeOfDay, Moment) -> T) -> T {
+        if self.has_others.load(Ordering::Relaxed) {
+            question(self.agreed(), self.read())
+        } else {
+            // A node that goes by its own clock has no use for the monotonic one.
+            question(TimeOfDay::default(), Moment { monotonic: Duration::ZERO, wall_millis: wall_millis() })
+        }
+    }
+
+    /// Whether the node is about to find out the time.
+    pub(super) fn is_sought(&self) -> bool {
+        self.has_others.load(Ordering::Relaxed) && self.ask(TimeOfDay::is_sought)
     }
 
     fn agreed(&self) -> TimeOfDay {

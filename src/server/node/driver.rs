@@ -568,6 +568,8 @@ impl Driver {
                 return self.notice(Notice::Fatal(why));
             }
             self.published = Some(edition);
+            // Whoever sees further members must not go by this node's clock any more.
+            self.shared.clock.follow(self.node.time_of_day());
             self.views.send_replace(Arc::new(view));
         }
     }

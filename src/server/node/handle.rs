@@ -13,13 +13,19 @@ use bytes::Bytes;
 use esker_cluster::ClusterState;
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::message::encoding::{MalformedMessage, decode_shared};
-use esker_cluster::request::{PendingToken, Request, Response, SessionToken};
+use esker_cluster::request::{PendingToken, Rejection, Request, Response, SessionToken};
 use esker_cluster::store::{KeyspaceDefinition, KeyspaceId, Store, StoreFailure};
-use esker_cluster::{Address, Event, Node, NodeStatus};
+use esker_cluster::{Address, Event, Node, NodeStatus, TimeOfDay};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
+
+/// How long a request waits for the node to find out the time, and how often it looks. A node that runs gives
+/// up sooner.
+const TIME_PATIENCE: Duration = Duration::from_secs(3);
+const TIME_POLL: Duration = Duration::from_millis(5);
 
 /// What the driver and all handles share.
 #[derive(Debug)]
@@ -89,11 +95,38 @@ impl NodeHandle {
         self.shared.tls.as_ref()
     }
 
-    /// The time by which all expiries of replicated keyspaces are set, judged and shown, in milliseconds
-    /// since
-    /// 1970. Many commands call it, so it must be quick.
+    /// The cluster's time in milliseconds since 1970, as well as this node can tell. Many commands call it, so
+    /// it must be quick.
     pub(crate) fn now_ms(&self) -> u64 {
-        self.shared.clock.time_of_day()
+        self.shared.clock.ask(TimeOfDay::estimate)
+    }
+
+    /// The time by which expiries are judged. It is never ahead of the cluster's.
+    pub(crate) fn reached_ms(&self) -> u64 {
+        self.shared.clock.ask(TimeOfDay::reached)
+    }
+
+    /// The time by which expiries are set.
+    pub(crate) fn known_ms(&self) -> Result<u64, Rejection> {
+        let known = self.shared.clock.ask(TimeOfDay::known);
+        known.ok_or_else(|| Rejection::NotReady(TimeOfDay::UNKNOWN.to_owned()))
+    }
+
+    /// If the node is about to find out the time, returns a future that waits for the result.
+    pub(crate) fn search_for_time(&self) -> Option<impl Future<Output = Result<(), Rejection>> + use<>> {
+        let shared = self.shared.clock.is_sought().then(|| self.shared.clone())?;
+        Some(async move {
+            // The driver may not have read the clock since it has jumped.
+            shared.inbox.tell(Event::Tick);
+            let deadline = Instant::now() + TIME_PATIENCE;
+            while shared.clock.is_sought() {
+                if Instant::now() >= deadline {
+                    return Err(Rejection::NotReady(TimeOfDay::UNKNOWN.to_owned()));
+                }
+                tokio::time::sleep(TIME_POLL).await;
+            }
+            Ok(())
+        })
     }
 
     /// Sends a request and waits for the response. Dropping the future does not cancel the request.

@@ -151,11 +151,16 @@ impl Esker for Clients {
         self.check(&call)?;
         let (headers, _, proto::PutRequest { keyspace, key, value, context, ttl_ms, options }) =
             call.into_parts();
+        if let Some(search) = ttl_ms.and_then(|_| self.node.search_for_time()) {
+            search.await.map_err(convert::rejected)?;
+        }
         let request = self.request(&keyspace, options.as_ref(), |id| {
             let context = convert::context(context, id.context_key(&key))?;
             let change = Change::Put {
                 value: convert::value(value)?,
-                expires_at: convert::expiry(ttl_ms, self.node.now_ms())?,
+                expires_at: ttl_ms
+                    .map(|ttl_ms| convert::expiry(ttl_ms, self.node.known_ms()?))
+                    .transpose()?,
             };
             Ok(Operation::Write { key: convert::slice(key), change, context })
         });

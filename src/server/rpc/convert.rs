@@ -66,12 +66,10 @@ pub(super) fn context(bytes: Option<Bytes>, key: ContextKey) -> Result<Option<Co
 }
 
 /// Converts a time to live to an expiry.
-pub(super) fn expiry(ttl_ms: Option<u64>, now_ms: u64) -> Result<Option<u64>, Rejection> {
+pub(super) fn expiry(ttl_ms: u64, now_ms: u64) -> Result<u64, Rejection> {
     match ttl_ms {
-        Some(0) => {
-            Err(Rejection::Invalid("a time to live of 0 ms makes no sense: delete the key".to_owned()))
-        }
-        ttl => Ok(ttl.map(|ttl| now_ms.saturating_add(ttl))),
+        0 => Err(Rejection::Invalid("a time to live of 0 ms makes no sense: delete the key".to_owned())),
+        ttl => Ok(now_ms.saturating_add(ttl)),
     }
 }
 

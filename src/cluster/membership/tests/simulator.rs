@@ -320,7 +320,13 @@ pub(super) fn bytes_of(gossip: &Gossip) -> Vec<u8> {
     let message = Message::Gossip(gossip.clone());
     let mut bytes = Vec::new();
     encode(
-        &Envelope { cluster: CLUSTER, from: info.id, reply_to: info.peer.as_str().into(), message },
+        &Envelope {
+            cluster: CLUSTER,
+            from: info.id,
+            reply_to: info.peer.as_str().into(),
+            sent_millis: 0,
+            message,
+        },
         &mut bytes,
     );
     bytes

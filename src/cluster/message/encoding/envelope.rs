@@ -4,7 +4,7 @@ use super::field::{Field, Unpacked, message, oneof};
 use super::proto;
 use crate::message::{Envelope, Message};
 
-message!(Envelope, proto::Envelope, { cluster, from, reply_to, message });
+message!(Envelope, proto::Envelope, { cluster, from, reply_to, sent_millis, message });
 
 oneof!(Message, proto::envelope::Message, values: [Gossip, Join, Joined, State, Wanted, EarlyPromise],
     Notice: proto::Notice { why },

@@ -11,6 +11,9 @@ pub struct Envelope {
     /// The address for answers, as host:port.
     #[prost(string, tag = "3")]
     pub reply_to: ::prost::alloc::string::String,
+    /// The cluster's time, as well as the sender can tell.
+    #[prost(fixed64, tag = "55")]
+    pub sent_millis: u64,
     #[prost(
         oneof = "envelope::Message",
         tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 40, 50, 51"
@@ -1200,9 +1203,17 @@ pub struct ClockNote {
     #[prost(uint64, tag = "3")]
     pub monotonic_millis: u64,
     #[prost(uint64, optional, tag = "4")]
-    pub confirmed_millis: ::core::option::Option<u64>,
-    #[prost(uint64, optional, tag = "5")]
-    pub echo_millis: ::core::option::Option<u64>,
+    pub agreed_millis: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "5")]
+    pub echo: ::core::option::Option<Echo>,
+}
+/// What the receiver's clocks showed in its last gossip, plus the time since that arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Echo {
+    #[prost(uint64, tag = "1")]
+    pub monotonic_millis: u64,
+    #[prost(uint64, tag = "2")]
+    pub wall_millis: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Shift {

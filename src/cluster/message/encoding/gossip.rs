@@ -6,7 +6,7 @@ use super::proto;
 use crate::causality::{PeriodReport, Shift};
 use crate::id::NodeId;
 use crate::membership::{
-    ClockNote, CopyProgress, Entry, Gossip, MemberInfo, Note, Status, Suspicion, TEXT_MAX, Vote,
+    ClockNote, CopyProgress, Echo, Entry, Gossip, MemberInfo, Note, Status, Suspicion, TEXT_MAX, Vote,
 };
 
 message!(Gossip, proto::Gossip, { cluster, answer, from, members, suspicions, marks, note, clocks, clear_digest });
@@ -38,5 +38,6 @@ enumeration!(Vote, proto::Voter, [Lost, Promised, Follows]);
 message!(PeriodReport, proto::PeriodReport, { prepared, verified, settled });
 message!(CopyProgress, proto::CopyProgress, { per_mille, seconds_left });
 
-message!(ClockNote, proto::ClockNote, { shift, floor_millis, monotonic_millis, confirmed_millis, echo_millis });
+message!(ClockNote, proto::ClockNote, { shift, floor_millis, monotonic_millis, agreed_millis, echo });
+message!(Echo, proto::Echo, { monotonic_millis, wall_millis });
 message!(Shift, proto::Shift, { since, periods });

@@ -10,7 +10,9 @@ use crate::causality::{
 };
 use crate::consensus::Ballot;
 use crate::id::NodeId;
-use crate::membership::{self, ClockNote, CopyProgress, Entry, Gossip, MemberInfo, Note, Status, Suspicion};
+use crate::membership::{
+    self, ClockNote, CopyProgress, Echo, Entry, Gossip, MemberInfo, Note, Status, Suspicion,
+};
 use crate::message::{EarlyPromise, Envelope, JoinAnswer, Message, QuestionId, Refusal, WantedChange};
 use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request, Response, Version};
 use crate::ring::{Ring, RingMember, Token};
@@ -82,6 +84,7 @@ pub fn cluster_state(seed: u64) -> ClusterState {
 pub fn envelope(kind: u64, seed: u64) -> Envelope {
     let mut maker = Maker(Random::new(seed.wrapping_mul(KINDS).wrapping_add(kind)));
     Envelope {
+        sent_millis: maker.number(),
         cluster: maker.wide(),
         from: maker.node(),
         reply_to: maker.text().into(),
@@ -531,8 +534,8 @@ impl Maker {
             shift: Shift { since: self.period(), periods: self.small() },
             floor_millis: self.number(),
             monotonic_millis: self.number(),
-            confirmed_millis: self.option(Maker::number),
-            echo_millis: self.option(Maker::number),
+            agreed_millis: self.option(Maker::number),
+            echo: self.option(|maker| Echo { monotonic_millis: maker.number(), wall_millis: maker.number() }),
         }
     }
 

@@ -21,7 +21,7 @@ fn encoded(envelope: &Envelope) -> Vec<u8> {
 }
 
 fn from_nobody(message: Message) -> Envelope {
-    Envelope { cluster: 0, from: NodeId(0), reply_to: "".into(), message }
+    Envelope { cluster: 0, from: NodeId(0), reply_to: "".into(), sent_millis: 0, message }
 }
 
 /// Appends the correct checksum.

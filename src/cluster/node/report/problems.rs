@@ -112,7 +112,7 @@ pub(in crate::node) fn notes_of_others(cluster: &Cluster) -> impl Iterator<Item 
 
 fn wrong_clocks(cluster: &Cluster) -> impl Iterator<Item = Problem> {
     let wrong = cluster.clocks.walls.wrong().map(|wrong| cluster.clock_text(wrong));
-    wrong.map(|text| Problem::new("clock", Severity::Warning, text))
+    wrong.chain(cluster.unknown_time_text()).map(|text| Problem::new("clock", Severity::Warning, text))
 }
 
 fn names(seen: &NodeView<'_>, nodes: &[NodeId]) -> String {

@@ -91,6 +91,15 @@ impl<'a> CommandContext<'a> {
         }
     }
 
+    /// What a command that needs [the time](crate::keyspace::Keyspace::known_ms) must wait for first. A
+    /// transaction has waited as a whole.
+    pub(crate) fn wait_for_time(&self) -> Option<Completion> {
+        if self.is_in_transaction() {
+            return None;
+        }
+        self.keyspace.search_for_time().map(|search| self.after(search))
+    }
+
     /// Waits for `work`, which sees the connection's earlier writes. Then `answer` writes the reply from its
     /// result.
     pub fn reply_later<R: 'static>(

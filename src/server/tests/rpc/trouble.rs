@@ -25,7 +25,7 @@ async fn exchange(address: &str, frames: Vec<Vec<u8>>) -> Result<(), Status> {
 fn stranger(cluster: u128) -> Vec<u8> {
     let (from, reply_to) = (NodeId(7), "127.0.0.1:1".into());
     let mut bytes = Vec::new();
-    encode(&Envelope { cluster, from, reply_to, message: Message::StateWanted }, &mut bytes);
+    encode(&Envelope { cluster, from, reply_to, sent_millis: 0, message: Message::StateWanted }, &mut bytes);
     bytes
 }
 
