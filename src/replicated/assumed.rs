@@ -101,7 +101,7 @@ impl<C: Connection> Keys<C> {
         let newest = set.newest().filter(|newest| newest.is_visible(self.connection.now_ms()))?;
         Some(request::Version {
             value: newest.bytes()?.clone(),
-            dot: newest.dot,
+            dot: newest.first_dot(),
             expires_at: newest.expires_at,
         })
     }

@@ -18,7 +18,7 @@
 use crate::env::Env;
 use esker::Slice;
 use esker_cluster::consensus::Group;
-use esker_cluster::request::{AtomicKey, Condition, Operation, Response};
+use esker_cluster::request::{AtomicKey, Operation, Response};
 use esker_cluster::store::{Change, KeyspaceId};
 use esker_redis::value::Receipt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -74,8 +74,6 @@ pub(crate) async fn was_done<E: Env>(
             Response::Scanned { pairs, .. } => match pairs.first()?.1.last()? {
                 held if held.value == number => return Some(true),
                 held if held.value == void => return Some(false),
-                // A proposer has confirmed the value under a new dot.
-                held if Some(&held.value) == earlier => receipt.condition = Condition::Holds(Some(held.dot)),
                 _ => return None,
             },
             _ => E::sleep_until(E::now() + PAUSE).await,

@@ -170,6 +170,17 @@ impl AtomicClients {
         self.numbers.extend(held.map(|(dot, number)| ((key, dot), number)));
     }
 
+    /// Checks that no value was shown under two dots. A compare-and-set with the first would fail, although
+    /// nobody has written.
+    pub(crate) fn check_contexts(&self) -> Vec<String> {
+        let mut dots = BTreeMap::new();
+        let changed = self.numbers.iter().filter_map(|(&(key, dot), number)| {
+            let earlier = dots.insert(number, dot)?;
+            Some(format!("the value {number} of key {key} was shown as {earlier:?} and as {dot:?}"))
+        });
+        changed.collect()
+    }
+
     pub(crate) fn count(&self, is_it: impl Fn(&Call) -> bool) -> u64 {
         self.calls.values().filter(|(_, call)| is_it(call)).count() as u64
     }

@@ -38,18 +38,30 @@ pub struct Sibling {
     pub content: Content,
     /// When the value expires, in milliseconds since 1970.
     pub expires_at: Option<u64>,
+    /// The dot that the write had first, if a proposer of a linearizable keyspace has stored it again.
+    pub origin: Option<Dot>,
 }
 
 impl Sibling {
     /// Creates a sibling for a value whose `bytes` are in memory.
     pub fn value(dot: Dot, bytes: Slice, expires_at: Option<u64>) -> Sibling {
         let (hash, len) = (xxh3_64(&bytes), u32::try_from(bytes.len()).unwrap_or(u32::MAX));
-        Sibling { dot, content: Content::Value { hash, len, body: Body::Here(bytes) }, expires_at }
+        Sibling {
+            dot,
+            content: Content::Value { hash, len, body: Body::Here(bytes) },
+            expires_at,
+            origin: None,
+        }
     }
 
     /// A tombstone.
     pub fn tombstone(dot: Dot) -> Sibling {
-        Sibling { dot, content: Content::Tombstone, expires_at: None }
+        Sibling { dot, content: Content::Tombstone, expires_at: None, origin: None }
+    }
+
+    /// The dot by which clients know the write. Only another write of a client changes it.
+    pub fn first_dot(&self) -> Dot {
+        self.origin.unwrap_or(self.dot)
     }
 
     /// Whether it is a tombstone.

@@ -17,8 +17,9 @@
 //! ballot. This is safe, because votes are never copied.
 //!
 //! **A read takes one round trip** if a majority has voted for the newest value. Otherwise the proposer
-//! writes that value again. An expired value is deleted before a client sees that it is gone, because the
-//! clocks of the nodes differ.
+//! writes that value again. The new record keeps the first dot as its *origin*. Contexts and conditions name
+//! that dot, so no read fails a compare-and-set. An expired value is deleted before a client sees that it is
+//! gone, because the clocks of the nodes differ.
 //!
 //! **Promises need no sync**; see `promises.rs`. A store that lost its data fetches the other replicas'
 //! promises during its rebuild.

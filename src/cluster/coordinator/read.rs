@@ -303,7 +303,7 @@ pub(super) fn versions(set: &SiblingSet, wall_millis: u64) -> Vec<Version> {
     set.visible(wall_millis)
         .map(|sibling| Version {
             value: sibling.bytes().cloned().unwrap_or_default(),
-            dot: sibling.dot,
+            dot: sibling.first_dot(),
             expires_at: sibling.expires_at,
         })
         .collect()

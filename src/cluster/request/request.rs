@@ -99,8 +99,7 @@ impl AtomicKey {
 pub enum Condition {
     /// Anything.
     Any,
-    /// The value with this [dot](Version::dot), or no value. After a failure of a replica, a value may get a
-    /// new dot.
+    /// The value with this [dot](Version::dot), or no value.
     Holds(Option<Dot>),
 }
 

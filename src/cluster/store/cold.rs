@@ -3,7 +3,7 @@
 
 use super::keyspace::KeyspaceId;
 use super::layout::storage_key_of;
-use super::operation::{Copy, StoreOperation, StoreOutcome, Vote};
+use super::operation::{Copy, Proposed, StoreOperation, StoreOutcome, Vote};
 use super::store::Store;
 use crate::ring::{Token, slot_of_key};
 use esker::Slice;
@@ -29,7 +29,7 @@ impl StoreOperation {
     /// The keyspace and the keys whose records it reads, and whether it needs their separate values.
     fn reads(&self) -> Option<(KeyspaceId, impl Iterator<Item = &Slice>, bool)> {
         let one = std::slice::from_ref;
-        let (keyspace, keys, writes, bodies): (_, &[_], &[_], _) = match self {
+        let (keyspace, keys, writes, bodies): (_, &[_], &[Proposed], _) = match self {
             StoreOperation::Read { keyspace, key, bodies } => (keyspace, one(key), &[], *bodies),
             StoreOperation::Mint { keyspace, key, copy: Copy::Own, .. }
             | StoreOperation::Join { keyspace, key, copy: Copy::Own, .. }
@@ -42,7 +42,7 @@ impl StoreOperation {
             }
             _ => return None,
         };
-        Some((*keyspace, keys.iter().chain(writes.iter().map(|(key, _)| key)), bodies))
+        Some((*keyspace, keys.iter().chain(writes.iter().map(|write| &write.key)), bodies))
     }
 }
 

@@ -82,8 +82,8 @@ pub(crate) use layout::{first_key, leaf_of, storage_key_of};
 pub use offline::{DirectoryOptions, Offline};
 pub(crate) use operation::sibling_of;
 pub use operation::{
-    Change, CopiedLeaves, CopiedRecords, Copy, GapList, Gaps, Hint, HintKey, Page, Record, StoreOperation,
-    StoreOutcome, Vote,
+    Change, CopiedLeaves, CopiedRecords, Copy, GapList, Gaps, Hint, HintKey, Page, Proposed, Record,
+    StoreOperation, StoreOutcome, Vote,
 };
 pub use replicated::Value;
 pub use replicated::options::options_for;

@@ -57,6 +57,30 @@ pub(crate) fn sibling_of(change: Change, dot: Dot) -> Sibling {
     }
 }
 
+/// One write of a proposal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposed {
+    /// The key.
+    pub key: Slice,
+    /// Its change.
+    pub change: Change,
+    /// The first dot of the write, if the proposal only repeats it; see [`Sibling::origin`].
+    pub origin: Option<Dot>,
+}
+
+impl Proposed {
+    /// A write that no earlier ballot has made.
+    pub fn new(key: Slice, change: Change) -> Proposed {
+        Proposed { key, change, origin: None }
+    }
+
+    /// The sibling that stores it, as the write number `index` of `ballot`.
+    pub(crate) fn sibling(&self, ballot: Ballot, group_hash: u64, index: usize) -> Sibling {
+        let dot = ballot.dot(group_hash, index, &self.key);
+        Sibling { origin: self.origin, ..sibling_of(self.change.clone(), dot) }
+    }
+}
+
 /// A proposer's request to a replica. The keys are distinct and belong to one [`Group`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Vote {
@@ -72,7 +96,7 @@ pub enum Vote {
         /// The ballot of the proposal.
         ballot: Ballot,
         /// The keys and their changes.
-        writes: Vec<(Slice, Change)>,
+        writes: Vec<Proposed>,
         /// For each key, the dot of the write that the key must still hold. Set only for the proposer's own
         /// store.
         expected: Option<Vec<Option<Dot>>>,
@@ -84,7 +108,7 @@ impl Vote {
     pub(crate) fn group(&self) -> Option<Group> {
         match self {
             Vote::Prepare { keys, .. } => Group::of_all(keys.iter().map(|key| &key[..])),
-            Vote::Accept { writes, .. } => Group::of_all(writes.iter().map(|(key, _)| &key[..])),
+            Vote::Accept { writes, .. } => Group::of_all(writes.iter().map(|write| &write.key[..])),
         }
     }
 }

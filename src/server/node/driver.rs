@@ -518,7 +518,7 @@ impl Driver {
             StoreOperation::Mint { change: Change::Put { value, .. }, .. } => value.len(),
             StoreOperation::Mint { .. } => 0,
             StoreOperation::Vote { vote: Vote::Accept { writes, .. }, .. } => {
-                writes.iter().map(|(_, change)| change.value_len()).sum()
+                writes.iter().map(|write| write.change.value_len()).sum()
             }
             StoreOperation::Join { set, .. } => {
                 set.siblings().iter().filter_map(Sibling::bytes).map(|bytes| bytes.len()).sum()

@@ -26,6 +26,9 @@ pub(crate) type Checker = (&'static str, fn(&History) -> Vec<String>);
 const OF_LINEARIZABLE: &[Checker] = &[
     (LINEARIZABLE, |history| history.atomic.iter().flat_map(AtomicClients::check).collect()),
     (LINEARIZABLE, |history| history.transcript.check()),
+    ("a value keeps its context", |history| {
+        history.atomic.iter().flat_map(AtomicClients::check_contexts).collect()
+    }),
     ("hints drain", hints_drained::check),
 ];
 

@@ -12,7 +12,7 @@
 
 use super::cannot_propose;
 use super::round::{GRACE, Round};
-use crate::causality::{Dot, SiblingSet, VectorClock};
+use crate::causality::{Dot, Sibling, SiblingSet, VectorClock};
 use crate::component::Component;
 use crate::config::protected;
 use crate::consensus::{Ballot, KEPT_TURN};
@@ -22,7 +22,7 @@ use crate::coordinator::task::{Progress, Requester, Task, TaskEnv};
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::request::{Operation, Rejection, Response};
-use crate::store::{Change, Vote, sibling_of};
+use crate::store::{Change, Vote};
 use esker::Slice;
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ struct Acceptance {
     is_stored: bool,
 }
 
-/// The progress of the request's changes. The dot identifies the write to the key or, for several keys, the
+/// The progress of the request's changes. The dot is the first one of the write to the key or, for several keys, the
 /// write to the journal.
 #[derive(Debug)]
 enum Changes {
@@ -176,7 +176,7 @@ impl ProposalTask {
             return self.prepare(self.intent.keys_to_read(), env);
         }
         if let Changes::Proposed(key, dot) = &self.changes {
-            if lead.held(key).is_none_or(|held| held.dot != *dot) {
+            if lead.held(key).is_none_or(|held| held.first_dot() != *dot) {
                 let why = "another replica took over the key meanwhile".to_owned();
                 return self.answer(Response::Unknown { acks: 1, why }, env);
             }
@@ -190,10 +190,11 @@ impl ProposalTask {
             Ok(NextRound::Prepare(keys)) => self.prepare(keys, env),
             Ok(NextRound::Propose(writes)) => self.accept(lead, writes, true, env),
             Ok(NextRound::Confirm(writes)) => {
-                let has_changes = matches!(&self.changes, Changes::Proposed(key, _) if *key == writes[0].0);
-                if has_changes && writes[0].1 == Change::Delete {
-                    let value = lead.held(&writes[0].0).filter(|held| !held.is_tombstone());
-                    self.expired = self.expired.or(value.map(|value| value.dot));
+                let first = &writes[0];
+                let has_changes = matches!(&self.changes, Changes::Proposed(key, _) if *key == first.key);
+                if has_changes && first.change == Change::Delete {
+                    let value = lead.held(&first.key).filter(|held| !held.is_tombstone());
+                    self.expired = self.expired.or(value.map(Sibling::first_dot));
                 }
                 self.accept(lead, writes, has_changes, env)
             }
@@ -217,7 +218,7 @@ impl ProposalTask {
             Ok(round) => round,
             Err(rejection) => return self.give_up(rejection, env),
         };
-        let expected = Some(writes.iter().map(|(key, _)| lead.get(key)?.own).collect());
+        let expected = Some(writes.iter().map(|write| lead.get(&write.key)?.own).collect());
         round.ask(env.me(), Vote::Accept { ballot: lead.ballot, writes: writes.clone(), expected }, env);
         self.phase =
             Phase::Accepting(Box::new(Acceptance { round, lead, writes, has_changes, is_stored: false }));
@@ -233,8 +234,9 @@ impl ProposalTask {
             (self.intent.keyspace(), &self.intent.group, lead.ballot, env.me());
         *is_stored = true;
         if *has_changes {
-            let key = &writes[0].0;
-            self.changes = Changes::Proposed(key.clone(), ballot.dot(group.hash(), 0, key));
+            let first = &writes[0];
+            let dot = first.origin.unwrap_or_else(|| ballot.dot(group.hash(), 0, &first.key));
+            self.changes = Changes::Proposed(first.key.clone(), dot);
         }
         let replicas = env.view.replicas(keyspace, group.key()).into_all();
         for node in replicas
@@ -371,8 +373,8 @@ impl Task for ProposalTask {
 fn copy_to(node: NodeId, intent: &Intent, ballot: Ballot, writes: &Writes, env: &mut TaskEnv<'_, '_>) {
     let (view, keyspace) = (env.view, intent.keyspace());
     let Some(address) = view.address(node) else { return };
-    for (index, (key, change)) in writes.iter().enumerate() {
-        let sibling = sibling_of(change.clone(), ballot.dot(intent.group.hash(), index, key));
+    for (index, write) in writes.iter().enumerate() {
+        let (key, sibling) = (&write.key, write.sibling(ballot, intent.group.hash(), index));
         let set = SiblingSet::from_parts(VectorClock::new(), vec![sibling]);
         if view.is_reachable(node) {
             // Nothing waits for the answer. If the message is lost, anti-entropy delivers the write.

@@ -75,7 +75,7 @@ impl Intent {
         replied: u32,
     ) -> Response {
         let version = |held: &Sibling| {
-            Some(Version { value: held.bytes()?.clone(), dot: held.dot, expires_at: held.expires_at })
+            Some(Version { value: held.bytes()?.clone(), dot: held.first_dot(), expires_at: held.expires_at })
         };
         let versions = |held: Option<&Sibling>| Vec::from_iter(held.and_then(version));
         match self.request.operation {
@@ -83,7 +83,7 @@ impl Intent {
                 let held = held.next().flatten();
                 Response::Found {
                     versions: versions(held),
-                    context: context_of(held.map(|held| held.dot)),
+                    context: context_of(held.map(Sibling::first_dot)),
                     replied,
                 }
             }

@@ -5,7 +5,7 @@ use super::intent::{Intent, pair_len, too_large};
 use crate::causality::{Dot, Sibling};
 use crate::consensus::{Ballot, Group};
 use crate::request::{AtomicKey, Condition, Rejection};
-use crate::store::{Change, MAX_ATOMIC_BYTES, journal, sibling_of};
+use crate::store::{Change, MAX_ATOMIC_BYTES, Proposed, journal};
 use esker::Slice;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(super) const KEPT_LEADS: usize = 1024;
 pub(super) const KEPT_BYTES: usize = 32 << 10;
 
 /// The writes of one ballot.
-pub(in crate::coordinator) type Writes = Vec<(Slice, Change)>;
+pub(in crate::coordinator) type Writes = Vec<Proposed>;
 
 /// The right to propose one ballot for a group.
 #[derive(Debug)]
@@ -44,11 +44,12 @@ pub(in crate::coordinator) struct Register {
 }
 
 impl Register {
-    /// Returns a change that writes the key's current value or tombstone again.
-    fn rewrite(&self) -> Change {
+    /// Returns a write that repeats the current value or tombstone of `key`. Clients cannot tell the two apart.
+    fn repeat(&self, key: &Slice) -> Proposed {
         let put =
             |held: &Sibling| Some(Change::Put { value: held.bytes()?.clone(), expires_at: held.expires_at });
-        self.held.as_ref().and_then(put).unwrap_or(Change::Delete)
+        let change = self.held.as_ref().and_then(put).unwrap_or(Change::Delete);
+        Proposed { key: key.clone(), change, origin: self.held.as_ref().map(Sibling::first_dot) }
     }
 
     fn value_len(&self) -> usize {
@@ -97,10 +98,11 @@ impl Lead {
 
     /// Records that a majority has accepted these writes, and so has promised the next ballot.
     pub(in crate::coordinator) fn on_chosen(&mut self, group: &Group, writes: Writes) {
-        for (index, (key, change)) in writes.into_iter().enumerate() {
-            let dot = self.ballot.dot(group.hash(), index, &key);
-            let held = Some(sibling_of(change, dot));
-            self.keys.insert(key, Register { held, is_chosen: true, is_written: true, own: Some(dot) });
+        for (index, write) in writes.into_iter().enumerate() {
+            let held = write.sibling(self.ballot, group.hash(), index);
+            let own = Some(held.dot);
+            self.keys
+                .insert(write.key, Register { held: Some(held), is_chosen: true, is_written: true, own });
         }
         self.ballot = self.ballot.next();
     }
@@ -125,24 +127,23 @@ impl Lead {
             match condition {
                 Condition::Any => true,
                 Condition::Holds(None) => held.is_none_or(Sibling::is_tombstone),
-                Condition::Holds(dot) => held.map(|held| held.dot) == *dot,
+                Condition::Holds(dot) => held.map(Sibling::first_dot) == *dot,
             }
         };
         let proposes = may_propose && intent.is_write() && intent.keys.iter().all(holds);
         let changes = intent.keys.iter().filter_map(|key| Some((key.key.clone(), key.change.clone()?)));
-        let no_journal = intent.group.journal().map(|key| (key.clone(), Change::Delete));
+        let no_journal = intent.group.journal().map(delete);
         // A single-key write replaces the only value that it depends on, so that value need not be chosen
         // first.
         if proposes && intent.keys.len() == 1 {
-            return Ok(NextRound::Propose(changes.chain(no_journal).collect()));
+            return Ok(NextRound::Propose(changes.map(first_write).chain(no_journal).collect()));
         }
         let has_expired = |key: &Slice| self.held(key).is_some_and(|held| held.has_expired(wall_millis));
         let is_open = |key: &&Slice| !self.keys[*key].is_chosen || has_expired(key);
         if wanted.iter().any(|key| is_open(&key)) {
             let open = intent.keys.iter().map(|key| &key.key).filter(is_open);
-            let change =
-                |key: &Slice| if has_expired(key) { Change::Delete } else { self.keys[key].rewrite() };
-            let again = open.map(|key| (key.clone(), change(key)));
+            let again =
+                open.map(|key| if has_expired(key) { delete(key) } else { self.keys[key].repeat(key) });
             return Ok(NextRound::Confirm(again.chain(no_journal).collect()));
         }
         if !proposes {
@@ -153,8 +154,9 @@ impl Lead {
         {
             return Err(too_large());
         }
-        let value = journal::encode(&changes.collect::<Writes>());
-        Ok(NextRound::Propose(vec![(intent.group.key().clone(), Change::Put { value, expires_at: None })]))
+        let value = journal::encode(&Vec::from_iter(changes));
+        let change = Change::Put { value, expires_at: None };
+        Ok(NextRound::Propose(vec![Proposed::new(intent.group.key().clone(), change)]))
     }
 
     /// Returns the next round needed to complete the changes in the group's journal. `None` if there is no
@@ -178,7 +180,7 @@ impl Lead {
             return Ok(Some(NextRound::Prepare([wanted, further].concat())));
         }
         if !self.keys[key].is_chosen {
-            return Ok(Some(NextRound::Confirm(vec![(key.clone(), self.keys[key].rewrite())])));
+            return Ok(Some(NextRound::Confirm(vec![self.keys[key].repeat(key)])));
         }
         changes.retain(|(key, _)| {
             let Register { held, is_written, .. } = &self.keys[key];
@@ -190,6 +192,14 @@ impl Lead {
         if changes.is_empty() {
             changes.push((key.clone(), Change::Delete));
         }
-        Ok(Some(NextRound::Complete(changes)))
+        Ok(Some(NextRound::Complete(changes.into_iter().map(first_write).collect())))
     }
+}
+
+fn first_write((key, change): (Slice, Change)) -> Proposed {
+    Proposed::new(key, change)
+}
+
+fn delete(key: &Slice) -> Proposed {
+    Proposed::new(key.clone(), Change::Delete)
 }

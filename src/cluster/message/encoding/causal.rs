@@ -85,7 +85,13 @@ impl Field<proto::Sibling> for Sibling {
                 (*hash, sibling::Content::Value(bytes.pack()))
             }
         };
-        proto::Sibling { dot: self.dot.pack(), expires_at: self.expires_at, hash, content: Some(content) }
+        proto::Sibling {
+            dot: self.dot.pack(),
+            expires_at: self.expires_at,
+            hash,
+            content: Some(content),
+            origin: self.origin.pack(),
+        }
     }
 
     fn unpack(packed: proto::Sibling) -> Unpacked<Self> {
@@ -102,7 +108,12 @@ impl Field<proto::Sibling> for Sibling {
                 Content::Value { hash, len: value_len(bytes.len())?, body: Body::Here(Slice::unpack(bytes)?) }
             }
         };
-        Ok(Sibling { dot: Field::unpack(packed.dot)?, content, expires_at: packed.expires_at })
+        Ok(Sibling {
+            dot: Field::unpack(packed.dot)?,
+            content,
+            expires_at: packed.expires_at,
+            origin: Field::unpack(packed.origin)?,
+        })
     }
 }
 

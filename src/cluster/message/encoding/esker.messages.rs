@@ -144,6 +144,9 @@ pub struct Sibling {
     /// XXH3 of a value, with 64 bits and the seed 0. Receivers check it, so that a value that was damaged on a disk does not spread.
     #[prost(fixed64, tag = "3")]
     pub hash: u64,
+    /// The dot that the write had first, if a proposer of a linearizable keyspace has stored it again.
+    #[prost(message, optional, tag = "55")]
+    pub origin: ::core::option::Option<Dot>,
     #[prost(oneof = "sibling::Content", tags = "4, 5, 6")]
     pub content: ::core::option::Option<sibling::Content>,
 }
@@ -585,7 +588,7 @@ pub mod vote {
         #[prost(fixed64, tag = "1")]
         pub ballot: u64,
         #[prost(message, repeated, tag = "2")]
-        pub writes: ::prost::alloc::vec::Vec<super::KeyChange>,
+        pub writes: ::prost::alloc::vec::Vec<super::Proposed>,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
@@ -596,11 +599,14 @@ pub mod vote {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeyChange {
+pub struct Proposed {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "2")]
     pub change: ::core::option::Option<Change>,
+    /// As in Sibling.
+    #[prost(message, optional, tag = "55")]
+    pub origin: ::core::option::Option<Dot>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EarlyPromise {

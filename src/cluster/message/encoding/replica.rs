@@ -1,14 +1,15 @@
 //! The mapping of what replicas are asked and what they answer: records, digests, votes and refusals.
 
-use super::field::{Field, Unpacked, kind, message, oneof, outcome, pair, required};
+use super::field::{Field, Unpacked, kind, message, oneof, outcome, required};
 use super::malformed::MalformedMessage::{Invalid, UnknownKind};
 use super::proto::{self, store_failure, vote};
 use crate::causality::SiblingSet;
 use crate::message::{EarlyPromise, Refusal};
 use crate::store::{
-    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, Page, Parts, Record, StoreFailure, Vote,
+    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, Page, Parts, Proposed, Record,
+    StoreFailure, Vote,
 };
-use esker::{Durability, Slice};
+use esker::Durability;
 use std::ops::Range;
 
 message!(Record, proto::Record, { key, set });
@@ -63,7 +64,7 @@ oneof!(Change, proto::change::Kind, values: [],
     Delete: proto::Nothing {},
 );
 kind!(Change, proto::Change);
-pair!((Slice, Change), proto::KeyChange, { key, change });
+message!(Proposed, proto::Proposed, { key, change, origin });
 
 impl Field<proto::Vote> for Vote {
     fn pack(&self) -> proto::Vote {

@@ -19,7 +19,7 @@ use crate::ring::{Ring, RingMember, Token};
 use crate::state::{ClusterState, MemberRecord, Resize};
 use crate::store::{
     Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId,
-    LAST_DEPTH, Page, Record, StoreFailure, Vote,
+    LAST_DEPTH, Page, Proposed, Record, StoreFailure, Vote,
 };
 use esker::{Durability, Slice};
 use std::sync::Arc;
@@ -183,7 +183,12 @@ impl Maker {
             1 => {
                 let content =
                     Content::Value { hash: self.number(), len: self.small() >> 7, body: Body::Elsewhere };
-                Sibling { dot, content, expires_at: self.option(Maker::number) }
+                Sibling {
+                    dot,
+                    content,
+                    expires_at: self.option(Maker::number),
+                    origin: self.option(Maker::dot),
+                }
             }
             _ => Sibling::value(dot, self.value(), self.option(Maker::number)),
         }
@@ -326,7 +331,11 @@ impl Maker {
         } else {
             Vote::Accept {
                 ballot,
-                writes: self.list(3, |maker| (maker.key(), maker.change())),
+                writes: self.list(3, |maker| Proposed {
+                    key: maker.key(),
+                    change: maker.change(),
+                    origin: maker.option(Maker::dot),
+                }),
                 expected: None,
             }
         }

@@ -21,6 +21,7 @@ const VERSION: u8 = 1;
 const TOMBSTONE: u8 = 1;
 const EXPIRES: u8 = 2;
 const SEPARATE: u8 = 4;
+const ORIGIN: u8 = 8;
 
 /// A sibling without its value: its dot, whether it is a tombstone, and when it expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,18 +120,21 @@ pub(crate) fn encode(
     clock.iter().for_each(|&dot| put_dot(out, dot));
     put_varint(out, set.siblings().len() as u64);
     for sibling in set.siblings() {
-        let flags = flags(sibling.is_tombstone(), sibling.expires_at);
-        let Content::Value { hash, len, body } = &sibling.content else {
-            out.push(flags);
-            put_dot(out, sibling.dot);
-            continue;
-        };
-        let here = match body {
-            Body::Here(bytes) if !separate(sibling) => Some(bytes),
-            _ => None,
-        };
-        out.push(if here.is_some() { flags } else { flags | SEPARATE });
+        let here = sibling.bytes().filter(|_| !separate(sibling));
+        let mut flags = flags(sibling.is_tombstone(), sibling.expires_at);
+        if here.is_none() && !sibling.is_tombstone() {
+            flags |= SEPARATE;
+        }
+        if sibling.origin.is_some() {
+            flags |= ORIGIN;
+        }
+        out.push(flags);
         put_dot(out, sibling.dot);
+        if let Some(origin) = sibling.origin {
+            out.extend_from_slice(&origin.actor.0.to_le_bytes());
+            out.extend_from_slice(&origin.counter.to_le_bytes());
+        }
+        let Content::Value { hash, len, .. } = &sibling.content else { continue };
         sibling.expires_at.iter().for_each(|&at| put_varint(out, at));
         out.extend_from_slice(&hash.to_le_bytes());
         put_varint(out, u64::from(*len));
@@ -177,6 +181,16 @@ fn after_version(record: &[u8]) -> Result<Reader<'_>, RecordError> {
         Some(other) => Err(RecordError::Version(other)),
         None => Err(RecordError::Malformed("it is empty", 0)),
     }
+}
+
+/// Reads the origin of a sibling with these flags, if it has one. Fails if the bytes are no dot.
+fn origin(reader: &mut Reader<'_>, flags: u8) -> Option<Option<Dot>> {
+    if flags & ORIGIN == 0 {
+        return Some(None);
+    }
+    let actor = Actor(reader.u64()?);
+    let counter = reader.u64().filter(|&counter| counter != 0)?;
+    Some(Some(Dot { actor, counter }))
 }
 
 struct Decoder<'a> {
@@ -265,8 +279,10 @@ impl<'a> Decoder<'a> {
     fn sibling(&mut self) -> Result<Sibling, RecordError> {
         let flags = self.read("a sibling is cut off", Reader::u8)?;
         let dot = self.dot()?;
+        let origin = self.read("an origin is no dot", |reader| origin(reader, flags))?;
+        let flags = flags & !ORIGIN;
         if flags == TOMBSTONE {
-            return Ok(Sibling::tombstone(dot));
+            return Ok(Sibling { origin, ..Sibling::tombstone(dot) });
         }
         if flags & !(EXPIRES | SEPARATE) != 0 {
             return Err(self.malformed("a flag is not known"));
@@ -276,7 +292,7 @@ impl<'a> Decoder<'a> {
         let len = self.read("a length is no length", Reader::number)?;
         let body =
             if flags & SEPARATE != 0 { Body::Elsewhere } else { Body::Here(self.value(dot, hash, len)?) };
-        Ok(Sibling { dot, content: Content::Value { hash, len, body }, expires_at })
+        Ok(Sibling { dot, content: Content::Value { hash, len, body }, expires_at, origin })
     }
 
     fn value(&mut self, dot: Dot, hash: u64, len: u32) -> Result<Slice, RecordError> {

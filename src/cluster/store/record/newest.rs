@@ -1,7 +1,7 @@
 //! [`Newest`]: the newest visible value of a record, found without decoding the rest. The other functions
 //! read further facts without a full decode: when the last value expires, the clock, the dots.
 
-use super::{EXPIRES, RecordError, ReplacedDot, SEPARATE, TOMBSTONE, VERSION, after_version};
+use super::{EXPIRES, ORIGIN, RecordError, ReplacedDot, SEPARATE, TOMBSTONE, VERSION, after_version, origin};
 use crate::bytes::Reader;
 use crate::causality::{Actor, Dot, VectorClock};
 use esker::Slice;
@@ -198,6 +198,8 @@ fn siblings<'a>(reader: &mut Reader<'a>, mut visit: impl FnMut(Found)) -> Option
     for _ in 0..reader.count(10)? {
         let flags = reader.u8()?;
         let dot = dot(reader, actors)?;
+        origin(reader, flags)?;
+        let flags = flags & !ORIGIN;
         if flags == TOMBSTONE {
             let sibling = ReplacedDot { dot, tombstone: true, expires_at: None };
             visit(Found { sibling, hash: 0, start: None, len: 0 });

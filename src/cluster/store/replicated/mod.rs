@@ -263,7 +263,7 @@ impl ReplicatedKeyspace {
         options: &ReadOptions,
     ) -> Result<Value> {
         let newest = set.visible(wall_millis).max_by_key(|sibling| sibling.dot.age());
-        let Some(Sibling { dot, mut content, expires_at }) = newest.cloned() else { return Ok(None) };
+        let Some(Sibling { dot, mut content, expires_at, .. }) = newest.cloned() else { return Ok(None) };
         self.fill_body(storage_key, dot, &mut content, options)?;
         let Content::Value { body: Body::Here(bytes), .. } = content else { return Ok(None) };
         Ok(Some((bytes, expires_at)))

@@ -16,7 +16,7 @@ use crate::store::keys::{RecordBatch, Records};
 use crate::store::keyspace::KeyspaceId;
 use crate::store::layout;
 use crate::store::lock::locked;
-use crate::store::operation::{Change, Executed, Page, Record, StoreOutcome, Vote, sibling_of};
+use crate::store::operation::{Executed, Page, Proposed, Record, StoreOutcome, Vote};
 use crate::store::replicated::ReplicatedKeyspace;
 use esker::{Commit, Durability, Slice, WriteBatch};
 use std::sync::{Arc, Mutex};
@@ -81,11 +81,11 @@ impl Acceptor {
             Vote::Accept { ballot, .. } if ballot < promised => Err(StoreFailure::Outvoted(promised)),
             Vote::Accept { ballot, writes, expected } => {
                 self.raise_ceiling(&mut promises, ballot.next())?;
-                let with_dot = |(index, (key, change)): (usize, (Slice, Change))| {
-                    let sibling = sibling_of(change, ballot.dot(hash, index, &key));
-                    (key, sibling)
+                let with_sibling = |(index, write): (usize, Proposed)| {
+                    let sibling = write.sibling(ballot, hash, index);
+                    (write.key, sibling)
                 };
-                let writes = writes.into_iter().enumerate().map(with_dot).collect();
+                let writes = writes.into_iter().enumerate().map(with_sibling).collect();
                 let commit = self.accept(&replicated, ballot, writes, expected.as_deref())?;
                 promises.promise(group, ballot.next());
                 Ok((StoreOutcome::Accepted, Some(commit)))
