@@ -110,6 +110,8 @@ pub(crate) struct ClusterView {
     pub(crate) is_decided: bool,
     /// The members that the running change does not wait for; see `node/absence.rs`.
     pub(crate) absent: BTreeSet<NodeId>,
+    /// The members that take far longer than most to make a vote durable.
+    pub(crate) slow_disks: BTreeSet<NodeId>,
     /// Whether all members know this epoch, except those that are `absent`.
     pub(crate) is_agreed: bool,
     /// Whether quorums ignore the previous ring, which loses writes while keys move. Set only to test the

@@ -188,7 +188,7 @@ const FLOORS: &[(&str, &str)] = &[
         "malformed < field < causal cluster envelope frame gossip replica request",
     ),
     ("src/cluster/rebuild", "damage ending gathered known pace promises share throttle < storing < asking"),
-    ("src/cluster/replica", "pending < clear < questions"),
+    ("src/cluster/replica", "pending vote_time < clear < questions"),
     ("src/cluster/request", "level < request < session"),
     (
         "src/cluster/ring",

@@ -112,6 +112,14 @@ impl Trial {
         self.world.machines[self.victim].process.as_ref().unwrap().node.status().counters.requests
     }
 
+    /// A percentile of the times that the writes since `since` have taken.
+    fn write_latency(&mut self, since: Duration, percentile: usize) -> Duration {
+        self.world.run_until(self.world.now + 2 * TIMEOUT, |world| world.requests.are_all_over());
+        let writes = self.world.history.writes.values().filter(|write| write.call > since);
+        let successes = writes.filter_map(|write| Some((write.call, write.ret?))).collect();
+        Seen { successes, failures: Vec::new() }.latency(percentile)
+    }
+
     /// Waits for all answers.
     fn seen_since(&mut self, since: Duration) -> Seen {
         self.world.run_until(self.world.now + 2 * TIMEOUT, |world| world.requests.are_all_over());
@@ -211,6 +219,39 @@ fn a_slow_node_is_avoided_and_reported_until_it_has_recovered() {
         trial.seen_since(noticed).check(seed, 0);
         let failed = trial.seen_since(slowed).failures.len();
         assert!(failed <= MAX_EARLY_FAILURES, "seed {seed}: {failed} requests failed");
+    }
+}
+
+#[test]
+fn a_slow_disk_delays_no_linearizable_write_through_other_nodes() {
+    /// A sync then takes 30 to 600 ms, too short for its node to count as slow. Other calls take up to 40 ms.
+    const SLOWNESS: u32 = 200;
+    /// The time in which the node measures its disk, and the others hear of it.
+    const NOTICED_WITHIN: Duration = Duration::from_secs(3);
+    /// Two calls to the disk, with their answers. Until then, the node still proposes.
+    const WITHOUT_SYNC: Duration = Duration::from_millis(130);
+
+    for seed in 0..by_depth(1, 6) {
+        let mut trial =
+            Trial { interval: 4 * INTERVAL, ..Trial::in_mode(seed, 3, ConflictMode::Linearizable) };
+        let began = trial.load(BEFORE, true);
+        let healthy = trial.write_latency(began, 100);
+        trial.world.machines[trial.victim].slowness = SLOWNESS;
+        let slowed = trial.load(NOTICED_WITHIN, true);
+        let at_first = trial.write_latency(slowed, 90);
+        let noticed = trial.load(AFTER, true);
+        let later = trial.write_latency(noticed, 100);
+        println!(
+            "seed {seed}: longest {healthy:?} before, p90 {at_first:?} at first, longest {later:?} later"
+        );
+        assert!(at_first <= WITHOUT_SYNC && later <= 2 * healthy, "seed {seed}");
+
+        trial.world.machines[trial.victim].slowness = 1;
+        trial.load(2 * NOTICED_WITHIN, true);
+        let forwarded = trial.victims_requests();
+        trial.load(BEFORE, true);
+        assert!(trial.victims_requests() > forwarded, "seed {seed}");
+        assert_eq!(trial.seen_since(began).failures, [""; 0], "seed {seed}");
     }
 }
 

@@ -43,6 +43,8 @@ pub struct Note {
     pub keyspaces_decided: bool,
     /// Whether the node answers its clients later than before a copy began.
     pub delays_clients: bool,
+    /// How many milliseconds the node's store has lately taken to make a vote durable.
+    pub vote_millis: u64,
     /// What the node's driver has [announced](crate::Node::announce).
     pub announced: u64,
 }

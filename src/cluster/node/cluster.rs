@@ -12,7 +12,7 @@ use crate::id::{Address, NodeId};
 use crate::membership::{Gossip, MemberInfo, Status, Target, Vote};
 use crate::message::Message;
 use crate::outbox::Outbox;
-use crate::replica::Replica;
+use crate::replica::{Replica, slow_disks};
 use crate::request::majority;
 use crate::state::{ClusterState, MemberRecord};
 use crate::store::Identity;
@@ -188,6 +188,13 @@ impl Cluster {
         self.view.members = state.members.iter().map(entry).collect_tree();
         self.view.ignores_previous = !protected!(self.config, BothRings);
         self.view.follow(state);
+    }
+
+    /// Finds the members whose disks are slow. The votes of this node take `own_millis`.
+    pub(super) fn compare_disks(&mut self, own_millis: u64) {
+        let of_member = |node: &NodeId| Some((*node, self.peers.note(*node)?.vote_millis));
+        let others = self.view.members.keys().filter(|node| **node != self.view.me).filter_map(of_member);
+        self.view.slow_disks = slow_disks(others.chain([(self.view.me, own_millis)]));
     }
 
     /// Tells the clocks which members there are.

@@ -300,8 +300,10 @@ impl Node {
                 || cluster.forgotten_text().is_some(),
             keyspaces_decided: cluster.formation.undecided().is_empty(),
             delays_clients: data.coordinator.client_latency.is_raised,
+            vote_millis: data.replica.vote_time.millis,
             announced: cluster.peers.announced,
         };
+        cluster.compare_disks(note.vote_millis);
         let Some(list) = &mut cluster.peers.list else { return };
         list.update_me(|mine| *mine = status);
         list.tell(note);

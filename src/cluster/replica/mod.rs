@@ -12,8 +12,10 @@
 mod clear;
 mod pending;
 mod questions;
+mod vote_time;
 
 pub(crate) use pending::NewVersion;
+pub(crate) use vote_time::slow_disks;
 
 use crate::causality::{SiblingSet, VectorClock};
 use crate::cluster_view::ClusterView;
@@ -22,10 +24,11 @@ use crate::event::{Notice, Ticket};
 use crate::id::NodeId;
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
-use crate::store::{Copy, KeyspaceId, Page, Record, StoreFailure, StoreOperation, StoreOutcome};
+use crate::store::{Copy, KeyspaceId, Page, Record, StoreFailure, StoreOperation, StoreOutcome, Vote};
 use esker::Slice;
 use pending::{OperationKind, PageReader, PendingOperation, UndurableWrites, WaitingAnswer};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use vote_time::VoteTime;
 
 type Key = (KeyspaceId, Slice);
 
@@ -76,6 +79,7 @@ pub(crate) struct Replica {
     /// The number of reads and writes of single keys, since this node started. Most of them are for clients'
     /// requests.
     pub(crate) served: u64,
+    pub(crate) vote_time: VoteTime,
     /// Whether this node has all its data.
     pub(crate) ready: bool,
     /// Whether the node has verified its identity. That is so if the other members have reported what they
@@ -116,7 +120,11 @@ impl Replica {
         pending.was_ready = self.answers_reads();
         let is_own = pending.stands_in_for.is_none()
             && !matches!(operation, StoreOperation::Mint { copy: Copy::For(_), .. });
+        let is_vote = matches!(operation, StoreOperation::Vote { vote: Vote::Accept { .. }, .. });
         let ticket = out.store(Component::Replica, operation);
+        if is_vote {
+            self.vote_time.on_begun(ticket, out.now.monotonic);
+        }
         match &pending.kind {
             OperationKind::Read(_) | OperationKind::Prepare(_) => self.served += 1,
             OperationKind::Write(key) | OperationKind::NewVersion(key) => {
@@ -333,6 +341,7 @@ impl Replica {
         failure: StoreFailure,
         out: &mut Outbox<'_>,
     ) -> Option<(QuestionId, StoreOutcome)> {
+        self.vote_time.on_failure(ticket);
         let pending = self.pending.remove(&ticket)?;
         if let StoreFailure::ReadOnly(why) = &failure
             && !matches!(pending.kind, OperationKind::Digests | OperationKind::ListKeys)
@@ -363,6 +372,7 @@ impl Replica {
         result: Result<(), StoreFailure>,
         out: &mut Outbox<'_>,
     ) {
+        self.vote_time.on_durable(ticket, out.now.monotonic);
         let Some(pending) = self.pending.remove(&ticket) else { return };
         let PendingOperation { reply_to, question, kind, was_ready, wants_report, unseen, .. } = pending;
         if let Err(failure) = &result {

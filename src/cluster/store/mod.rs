@@ -80,6 +80,7 @@ pub use layout::{
 };
 pub(crate) use layout::{first_key, leaf_of, storage_key_of};
 pub use offline::{DirectoryOptions, Offline};
+#[cfg(test)]
 pub(crate) use operation::sibling_of;
 pub use operation::{
     Change, CopiedLeaves, CopiedRecords, Copy, GapList, Gaps, Hint, HintKey, Page, Proposed, Record,

@@ -1,8 +1,8 @@
 //! Requests for linearizable keyspaces: the proposer of [`crate::consensus`].
 //!
 //! A read first counts the votes of the replicas (`read`). Writes, and reads that find no majority, go to the
-//! first available replica of their group. That replica runs one proposal per group at a time
-//! (`../proposer`). Any replica could propose safely, but two concurrent proposers would interrupt each
+//! first replica of their group that is available and not slow. That replica runs one proposal per group at a
+//! time (`../proposer`). Any replica could propose safely, but two concurrent proposers would interrupt each
 //! other. A replica that forwards a write sends its promise along (`early`).
 //!
 //! A proposal (`proposal`) is a series of rounds (`round`). It derives each round from what it knows of the
@@ -49,7 +49,8 @@ fn proposers(intent: &Intent, env: &TaskEnv<'_, '_>) -> Vec<NodeId> {
         }
     });
     // The sort is stable, so all nodes that avoid the same replica choose the same proposer.
-    candidates.sort_by_key(|node| env.shared.slow_nodes.contains(*node));
+    candidates
+        .sort_by_key(|node| (env.shared.slow_nodes.contains(*node), env.view.slow_disks.contains(node)));
     candidates
 }
 

@@ -147,7 +147,7 @@ impl ProposalTask {
         };
         round.close(env);
         self.highest = self.highest.max(lead.ballot).max(round.outvoted);
-        if round.has_majority() && round.granted.contains(&env.me()) {
+        if round.is_granted(env.me()) {
             if !round.is_early {
                 self.acks = round.quota.have(&round.granted) as u32;
             }
@@ -320,7 +320,7 @@ impl Task for ProposalTask {
             Phase::Idle | Phase::KeepingTurn => return Progress::Waiting,
         };
         round.on_reply(node, reply, env);
-        let is_granted = round.has_majority() && round.granted.contains(&env.me());
+        let is_granted = round.is_granted(env.me());
         // Only a prepare needs to learn whether earlier values are chosen, and not even a prepare does for a
         // single-key write.
         let needs_votes = !(round.keys.is_empty() || self.intent.is_write() && self.intent.keys.len() == 1);

@@ -157,10 +157,21 @@ impl Round {
         !self.waiting.is_empty()
     }
 
-    /// Whether a majority that includes this node has granted the request, or still may.
+    /// Whether the proposer `me` can go on.
+    pub(super) fn is_granted(&self, me: NodeId) -> bool {
+        self.suffice(&self.granted, me)
+    }
+
+    /// Whether the round is granted, or still may be.
     pub(super) fn may_succeed(&self, me: NodeId) -> bool {
         let possible: Vec<NodeId> = self.awaited().chain(self.granted.iter().copied()).collect();
-        possible.contains(&me) && self.quota.is_met(&possible)
+        self.suffice(&possible, me)
+    }
+
+    /// A prepare needs the proposer's own records. An accept reads no keys, and any majority decides it: the
+    /// proposer's store has the writes before any other, and need not have synced them.
+    fn suffice(&self, nodes: &[NodeId], me: NodeId) -> bool {
+        self.quota.is_met(nodes) && (self.keys.is_empty() || nodes.contains(&me))
     }
 
     /// Why the round has no majority.

@@ -1182,6 +1182,8 @@ pub struct Note {
     pub delays_clients: bool,
     #[prost(uint64, tag = "12")]
     pub announced: u64,
+    #[prost(uint64, tag = "55")]
+    pub vote_millis: u64,
 }
 /// Periods have 2^18 ms by default, and are counted from 1970. `settling/mod.rs` explains them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -534,6 +534,7 @@ impl Maker {
             awaits_loss: self.yes(),
             keyspaces_decided: self.yes(),
             delays_clients: self.yes(),
+            vote_millis: self.number(),
             announced: self.number(),
         }
     }
