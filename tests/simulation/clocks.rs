@@ -61,7 +61,7 @@ impl World {
     }
 
     /// Returns whether the machine was awake.
-    fn sleep_for(&mut self, target: MachineId, lasting: Duration) -> bool {
+    pub(crate) fn sleep_for(&mut self, target: MachineId, lasting: Duration) -> bool {
         let (machine, end) = (&mut self.machines[target], self.now + lasting);
         if machine.process.is_none() || machine.paused_until > self.now {
             return false;

@@ -18,8 +18,8 @@ fn any_plan(seed: u64) -> Plan {
     }
     let mut random = Random::new(seed);
     let plan = match random.below(16) {
-        0..3 => Plan::of(seed),
-        3 => return leases::plan(seed),
+        2 => return leases::plan(seed),
+        0 | 1 | 3 => Plan::of(seed),
         4..8 => Plan::with(seed, random.pick(&CHANGES), None),
         8 => Plan::with(seed, Focus::Leaders, None),
         9 => recovery::plan(seed),

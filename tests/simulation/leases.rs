@@ -3,9 +3,10 @@
 //! In schedules with leases, one machine has a clock that may be wrong in any way, and all may sleep. No
 //! acknowledged lease may end early by the simulation's time, whichever nodes have set and judged it.
 
-use crate::history::{MachineId, OpId};
+use crate::history::{Loss, MachineId, OpId};
 use crate::plan::{FaultKind, Focus, Plan};
 use crate::random::Random;
+use crate::trace::TraceMode;
 use crate::workload::KEYSPACE;
 use crate::world::{ScheduledEvent, World};
 use esker::{Durability, Slice};
@@ -159,4 +160,59 @@ impl World {
 #[test]
 fn no_lease_ends_early_by_one_clock_or_a_sleep() {
     crate::all_pass_until(plan, crate::PLAIN / 4, |counts| counts.acknowledged > 0);
+}
+
+/// Lets `fault` strike machine 0 of three, and clients take leases through all of them afterwards.
+fn leases_outlast(fault: impl Fn(&mut World)) {
+    for mode in [ConflictMode::Causal, ConflictMode::Linearizable] {
+        let plan = Plan { mode, only_wrong_clock: Some(0), ..Plan::calm(1, 3) };
+        let mut world = World::new(plan, TraceMode::Nothing);
+        assert!(world.form(), "no cluster forms");
+        let take_turns = |world: &mut World| {
+            for machine in [1, 2, 0].repeat(4) {
+                world.run_until(world.now + PAUSE, |_| false);
+                world.use_leases(machine);
+            }
+            world.run_until(world.now + PAUSE, |_| false);
+        };
+        take_turns(&mut world);
+        fault(&mut world);
+        let ended = world.now;
+        take_turns(&mut world);
+        assert_eq!(world.history.seen, [], "{mode:?}");
+        let latest = world.leases.latest.unwrap();
+        assert!(latest.machine == 0 && latest.end > ended + SHORTEST, "{mode:?}: the machine sets no expiry");
+    }
+}
+
+#[test]
+fn a_machine_that_wakes_grants_no_lease_that_has_ended() {
+    const SLEEP: Duration = Duration::from_secs(20);
+    for missed_millis in [0, SLEEP.as_millis() as i64] {
+        leases_outlast(|world| {
+            // Nothing that the others have sent meanwhile tells it the time.
+            (1..3).for_each(|other| world.network.cut(other, 0));
+            world.sleep_for(0, SLEEP);
+            world.machines[0].ahead_millis = -missed_millis;
+            world.run_until(world.now + SLEEP, |_| false);
+            world.network.heal();
+        });
+    }
+}
+
+#[test]
+fn a_wrong_clock_that_starts_first_ends_no_lease() {
+    for ahead_millis in [60_000, -60_000] {
+        leases_outlast(|world| {
+            (0..3).for_each(|machine| world.crash(machine, Loss::Process));
+            world.machines[0].ahead_millis = ahead_millis;
+            world.start(0);
+            world.use_leases(0);
+            world.start(1);
+            world.run_until(world.now + PAUSE, |_| false);
+            world.use_leases(1);
+            world.run_until(world.now + PAUSE, |_| false);
+            world.start(2);
+        });
+    }
 }

@@ -68,8 +68,8 @@ pub struct TimeOfDay {
 
 impl TimeOfDay {
     /// Why a write that expires is refused while the time is not [known](Self::known).
-    pub const UNKNOWN: &str = "this node does not know the time, because the clocks of a majority of the members \
-        have not confirmed it: ask again or ask another node, and see `esker cluster status`";
+    pub const UNKNOWN: &str = "this node does not know the time, because the clocks of a majority of the \
+        members have not confirmed it: ask again or ask another node, and see `esker cluster status`";
 
     /// The time by which expiries are set. `None` if the node does not know it.
     pub fn known(self, now: Moment) -> Option<u64> {
@@ -94,8 +94,8 @@ impl TimeOfDay {
         self.agreed.map_or(now.wall_millis, |agreed| agreed.at(now))
     }
 
-    /// Whether the node does not know the time, but is about to find out. That takes a round trip, and it gives
-    /// up after a second or two.
+    /// Whether the node does not know the time, but is about to find out. That takes a round trip, and it
+    /// gives up after a second or two.
     pub fn is_sought(self, now: Moment) -> bool {
         self.certainty != Certainty::Unknown && self.known(now).is_none()
     }

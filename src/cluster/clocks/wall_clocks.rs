@@ -4,17 +4,17 @@
 //! bounds on that median, whatever the others show. It knows the time once the bounds are close. One wrong
 //! clock can keep them apart, but cannot move both.
 //!
-//! **The monotonic clock carries that knowledge on**, also while the node is cut off. But it stands still while
-//! the machine sleeps. So the node forgets all readings, and asks again, on either sign of a sleep:
+//! **The monotonic clock carries that knowledge on**, also while the node is cut off. But it stands still
+//! while the machine sleeps. So the node forgets all readings, and asks again, on either sign of a sleep:
 //! - Its wall clock has moved against the monotonic one. It cannot tell that from a clock that was set.
 //! - Other nodes are further on than its time. Then both its clocks have stood still, as in a paused virtual
 //!   machine, and it may have set expiries by them; see [`Standstill`].
 //!
-//! Gossip may be late, so a reading is a span, as in NTP. It echoes a moment of the receiver, which bounds the
-//! delay, and shows that the receiver has not slept since.
+//! Gossip may be late, so a reading is a span, as in NTP. It echoes a moment of the receiver, which bounds
+//! the delay, and shows that the receiver has not slept since.
 //!
-//! A pair has no third clock to decide. It takes any bounds for close, and a node without an answer goes by its
-//! own clock.
+//! A pair has no third clock to decide. It takes any bounds for close, and a node without an answer goes by
+//! its own clock.
 
 use super::time_of_day::{Certainty, Offset, TimeOfDay};
 use crate::event::Moment;
@@ -206,8 +206,8 @@ impl WallClocks {
         standstill
     }
 
-    /// Takes the time at which another node has answered a request. Every write at a quorum gets such an answer
-    /// before its client does.
+    /// Takes the time at which another node has answered a request. Every write at a quorum gets such an
+    /// answer before its client does.
     pub(crate) fn on_answer(&mut self, wall_millis: u64, now: Duration) -> Option<Standstill> {
         self.compare(Offset::between(now, wall_millis), now)
     }
@@ -251,8 +251,8 @@ impl WallClocks {
         self.time.certainty == Certainty::Unknown
     }
 
-    /// The clocks that disagree with the known time, and how many milliseconds each is ahead. `None` stands for
-    /// this node.
+    /// The clocks that disagree with the known time, and how many milliseconds each is ahead. `None` stands
+    /// for this node.
     pub(crate) fn wrong(&self) -> impl Iterator<Item = (Option<NodeId>, i64)> {
         let known = self.time.agreed.filter(|_| matches!(self.time.certainty, Certainty::Known(_)));
         let errors = self

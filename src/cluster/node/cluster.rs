@@ -216,8 +216,9 @@ impl Cluster {
     /// Says that this node does not know the time, unless the reason is that most members are down.
     pub(super) fn unknown_time_text(&self) -> Option<String> {
         let up = self.view.members.keys().filter(|node| !self.peers.is_down(**node)).count();
-        let text = "this node does not know the time, because the clocks that it can read differ. It refuses writes \
-                    that expire, and values may outlive their expiry. Set the clocks, and start members that are down";
+        let text = "this node does not know the time, because the clocks that it can read differ. It refuses \
+                    to set expiries, and values may outlive theirs. Set the clocks, and start members that \
+                    are down";
         (self.clocks.walls.is_lost() && up >= majority(self.view.members.len())).then(|| text.to_owned())
     }
 

@@ -207,7 +207,8 @@ impl Node {
         }
     }
 
-    /// Gives the sender the times of this step. Returns the moment with the time by which expiries are judged.
+    /// Gives the sender the times of this step. Returns the moment with the time by which expiries are
+    /// judged.
     fn update_time(&mut self, at: Duration) -> Moment {
         let clocks = &self.cluster.clocks;
         let (reached, estimate) = (clocks.reached(at), clocks.estimate(at));

@@ -4,7 +4,7 @@ use super::*;
 use crate::causality::ConflictMode;
 use crate::formation::keep;
 use crate::id::Address;
-use crate::membership::{Entry, Gossip, MemberInfo, Note, Status, Vote};
+use crate::membership::{ClockNote, Echo, Entry, Gossip, MemberInfo, Note, Status, Vote};
 use crate::message::{Envelope, Message, QuestionId};
 use crate::request::{Level, Operation, Request};
 use crate::ring::{Ring, RingMember};
@@ -132,7 +132,9 @@ impl Bench {
 
     /// Delivers gossip from another member.
     fn receive_gossip(&mut self, from: u64, status: Status, marks: &[(u64, u64)], others: Vec<Entry>) {
+        let echo = Some(Echo { monotonic_millis: 0, wall_millis: WALL });
         let gossip = Gossip {
+            clocks: ClockNote { echo, ..ClockNote::default() },
             answer: false,
             members: others,
             note: Note { vote: Vote::Follows, ..Note::default() },

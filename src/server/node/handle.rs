@@ -95,8 +95,8 @@ impl NodeHandle {
         self.shared.tls.as_ref()
     }
 
-    /// The cluster's time in milliseconds since 1970, as well as this node can tell. Many commands call it, so
-    /// it must be quick.
+    /// The cluster's time in milliseconds since 1970, as well as this node can tell. Many commands call it,
+    /// so it must be quick.
     pub(crate) fn now_ms(&self) -> u64 {
         self.shared.clock.ask(TimeOfDay::estimate)
     }

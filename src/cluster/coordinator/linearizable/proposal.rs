@@ -72,8 +72,8 @@ struct Acceptance {
     is_stored: bool,
 }
 
-/// The progress of the request's changes. The dot is the first one of the write to the key or, for several keys, the
-/// write to the journal.
+/// The progress of the request's changes. The dot is the first one of the write to the key or, for several
+/// keys, the write to the journal.
 #[derive(Debug)]
 enum Changes {
     Unproposed,

@@ -44,7 +44,8 @@ pub(in crate::coordinator) struct Register {
 }
 
 impl Register {
-    /// Returns a write that repeats the current value or tombstone of `key`. Clients cannot tell the two apart.
+    /// Returns a write that repeats the current value or tombstone of `key`. Clients cannot tell the two
+    /// apart.
     fn repeat(&self, key: &Slice) -> Proposed {
         let put =
             |held: &Sibling| Some(Change::Put { value: held.bytes()?.clone(), expires_at: held.expires_at });

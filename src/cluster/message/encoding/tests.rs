@@ -154,7 +154,8 @@ fn no_size_of_a_key_or_of_a_set_makes_a_message_malformed() {
 fn sets_that_violate_their_invariants_are_rejected() {
     use proto::sibling::Content;
     let dot = |actor, counter| proto::Dot { actor, counter };
-    let sibling = |dot, content| proto::Sibling { dot: Some(dot), expires_at: None, hash: 9, content };
+    let sibling =
+        |dot, content| proto::Sibling { dot: Some(dot), expires_at: None, hash: 9, content, origin: None };
     let tombstone = |dot| sibling(dot, Some(Content::Tombstone(proto::Nothing {})));
     let unpack = |clock: &[proto::Dot], siblings: &[proto::Sibling]| {
         SiblingSet::unpack(proto::SiblingSet { clock: clock.to_vec(), siblings: siblings.to_vec() })

@@ -14,14 +14,15 @@ fn random_record(random: &mut Random) -> HeadRecord {
     let clock = (0..random.below(4)).map(|_| dot(random)).collect();
     let siblings = (0..random.below(5)).map(|_| {
         let expires_at = (random.below(3) == 0).then(|| random.below(1 << 31));
-        match random.below(4) {
+        let sibling = match random.below(4) {
             0 => Sibling::tombstone(dot(random)),
             _ => Sibling::value(
                 dot(random),
                 vec![random.below(256) as u8; random.below(40) as usize].into(),
                 expires_at,
             ),
-        }
+        };
+        Sibling { origin: (random.below(4) == 0).then(|| dot(random)), ..sibling }
     });
     let set = SiblingSet::from_parts(clock, siblings.collect());
     let mut prev: Vec<ReplacedDot> = (0..random.below(4))

@@ -16,6 +16,7 @@ mod archive;
 mod atomic_commands;
 mod availability;
 mod backup;
+mod clocks;
 mod cluster;
 mod collections;
 mod connection;
