@@ -210,8 +210,11 @@ fn a_wrong_clock_that_starts_first_ends_no_lease() {
             world.use_leases(0);
             world.start(1);
             world.run_until(world.now + PAUSE, |_| false);
-            world.use_leases(1);
-            world.run_until(world.now + PAUSE, |_| false);
+            // The two clocks differ, so both nodes give up their search, and must judge without the time.
+            for machine in [1, 0].repeat(3) {
+                world.use_leases(machine);
+                world.run_until(world.now + PAUSE, |_| false);
+            }
             world.start(2);
         });
     }
