@@ -118,8 +118,7 @@ pub(crate) struct ClusterView {
     /// consistency checkers.
     pub(crate) ignores_previous: bool,
     /// Whether this node may remove the keys that it no longer stores as a replica. True once all members
-    /// know this epoch, the requests that this node began in earlier epochs have ended, and no hints are
-    /// left.
+    /// know this epoch, and the requests that this node began in earlier epochs have ended.
     pub(crate) may_remove: bool,
     /// The member that is [joining](crate::ClusterState::joining).
     pub(crate) joining: Option<NodeId>,
@@ -252,6 +251,12 @@ impl ClusterView {
     /// Whether keys are moving between nodes, so that requests need both the previous and the next replicas.
     pub(crate) fn is_moving(&self) -> bool {
         (self.other_ring.is_some() || self.resize.is_some()) && !self.is_copying
+    }
+
+    /// Whether the running change waits for this node's hints. Most leave them for later. But hints go with a
+    /// node that leaves, and those of one conflict mode must not arrive in the next.
+    pub(crate) fn waits_for_hints(&self) -> bool {
+        self.retires || self.resize.is_some_and(|resize| resize.is_pause())
     }
 
     /// Takes the rings and the keyspaces from `state`.

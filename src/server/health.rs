@@ -8,10 +8,11 @@
 use crate::backup::unfinished_restore;
 use crate::config::{Config, show_conflicts};
 use crate::database::{ATOMIC_COMMANDS, Database, ServedKeyspace, TO_LINEARIZABLE};
+use crate::machine::{FileSystem, file_system};
 use crate::server::{Server, why_no_writes};
 use esker::stats::BackupStats;
 use esker_cluster::request::Level;
-use esker_cluster::{NodeId, NodeStatus, Problem, Severity};
+use esker_cluster::{Node, NodeId, NodeStatus, Problem, Severity};
 use std::sync::Arc;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
@@ -27,6 +28,11 @@ const STOPPED_COMMANDS: &str = "needs_linearizable";
 
 /// A continuous backup that is further behind is a problem, even if nothing fails.
 const WORRYING_LAG: Duration = Duration::from_secs(60);
+
+/// A store refuses writes before its disk is full, because it needs room to flush and to compact. That takes
+/// up to 1/`KEPT_SHARE` of the disk, and at most `MAX_KEPT` bytes.
+const KEPT_SHARE: u64 = 7;
+const MAX_KEPT: u64 = 512 << 20;
 
 /// How often the server announces its state, and once in how many times it looks for something to log.
 const EVERY: Duration = Duration::from_millis(500);
@@ -216,6 +222,12 @@ fn announcement(server: &Server, problems: &[Problem]) -> u64 {
     shared.map(|(bit, ..)| *bit).chain(hashes).fold(flags, |all, bits| all | bits)
 }
 
+/// How many more bytes of data the store can take. `None` if that is unknown.
+fn room(server: &Server) -> Option<u64> {
+    let FileSystem { size, free } = file_system(server.db.path())?;
+    Some(free.saturating_sub((size / KEPT_SHARE).min(MAX_KEPT)))
+}
+
 /// The bits of an announcement that hold the hash of `OPTIONS[at]`.
 fn hash_mask(at: usize) -> u64 {
     ((1 << HASH_BITS) - 1) << (HASH_BITS * (at + 1))
@@ -301,7 +313,12 @@ pub(crate) async fn watch(server: Arc<Server>) {
     let mut logged = Vec::new();
     for look in (0..LOG_EVERY).cycle() {
         let bits = announcement(&server, &own_problems(&server));
-        server.node.call(move |node| node.announce(bits)).await;
+        let room = room(&server);
+        let announce = move |node: &mut Node| {
+            node.announce(bits);
+            node.announce_room(room);
+        };
+        server.node.call(announce).await;
         if look == 1 {
             let announced = server.node.call(|node| node.announced()).await.unwrap_or_default();
             let others = announced.into_iter().flat_map(|(member, theirs)| problems_of(member, theirs, bits));

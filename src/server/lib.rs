@@ -20,6 +20,7 @@ mod http;
 mod keyspaces;
 mod limited_listener;
 mod log;
+mod machine;
 mod metrics;
 pub mod node;
 mod proto;

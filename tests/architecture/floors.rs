@@ -157,9 +157,12 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/cluster/node",
         "forwarded journals peers < absence other_states < cluster < address copying departure forget identity < \
-         data stored strangers < queue report ring_change < messages operator",
+         data stored strangers < stalls < queue report ring_change < messages operator",
     ),
-    ("src/cluster/anti_entropy", "given_up inquiries transfers verification < comparison"),
+    (
+        "src/cluster/anti_entropy",
+        "exchange given_up inquiries late_answers transfers verification < comparison",
+    ),
     (
         "src/cluster/causality",
         "dot hybrid_clock < period sibling vector_clock < context shift < sibling_set < overwrite rewrite",
@@ -175,8 +178,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/coordinator/proposer", "intent < lead < early_promises < queues"),
     (
         "src/cluster/formation",
-        "kept other_states < resizing shrinking < state_change < address_changes bootstrap growth join \
-         leadership < lost < next_epoch < plan",
+        "kept other_states spared < resizing shrinking < state_change < address_changes bootstrap growth join \
+         leadership < lost < next_epoch < plan < room",
     ),
     (
         "src/cluster/membership",
@@ -187,7 +190,10 @@ const FLOORS: &[(&str, &str)] = &[
         "src/cluster/message/encoding",
         "malformed < field < causal cluster envelope frame gossip replica request",
     ),
-    ("src/cluster/rebuild", "damage ending gathered known pace promises share throttle < storing < asking"),
+    (
+        "src/cluster/rebuild",
+        "damage ending gathered known pace page_request promises share throttle < storing < asking",
+    ),
     ("src/cluster/replica", "pending vote_time < clear < questions"),
     ("src/cluster/request", "level < request < session"),
     (
@@ -196,7 +202,7 @@ const FLOORS: &[(&str, &str)] = &[
          changes",
     ),
     ("src/cluster/bytes", "reader writer"),
-    ("src/cluster/node/report", "view < change < problems < status < health"),
+    ("src/cluster/node/report", "view < change < stalls < problems < status < health"),
     (
         "src/cluster/store",
         "config keyspace lock < failure < engine layout < record < watermark < digests identity < operation \
@@ -291,7 +297,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/server",
-        "addresses log metrics proto tasks < tls < config node < limited_listener < access database \
+        "addresses log machine metrics proto tasks < tls < config node < limited_listener < access database \
          serving warnings < rpc < clients < events < server < backup keyspaces < commands health < http resp < demo \
          runtime < cli",
     ),
@@ -327,7 +333,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/resp", "parse < fuzz pipeline < connection < listener"),
     (
         "src/server/http",
-        "idle_timeout < client machine port recent < call console < adopt checkpoint node_state permission < exposition < backup drain \
+        "idle_timeout < client port recent room < call console < adopt checkpoint node_state permission < exposition < backup drain \
          key keyspace opening operator repair restore status < forget plan < routes",
     ),
     (

@@ -46,7 +46,9 @@ pub(super) enum Progress {
     Leaves(BTreeMap<u16, u64>),
     /// The comparison has finished. All keys that differed were exchanged, except unreadable ones.
     Done,
-    /// The comparison has failed: one of the two nodes cannot continue, or refused a key.
+    /// The same, except for the keys that [some](Transfers::refusing) of the two nodes have refused.
+    Refused,
+    /// The comparison has failed: one of the two nodes cannot continue.
     Failed,
 }
 
@@ -179,6 +181,10 @@ impl Comparison {
         (self.peer, self.keyspace)
     }
 
+    pub(super) fn transfers(&self) -> &Transfers {
+        &self.transfers
+    }
+
     /// When the comparison ends if nothing happens.
     pub(super) fn deadline(&self) -> Duration {
         self.progress_at + PATIENCE
@@ -199,7 +205,8 @@ impl Comparison {
     /// leaves.
     pub(super) fn leave_to_copy(&mut self) -> Option<WantedCopy> {
         let has_most_ahead = 2 * self.leaves.len() > self.oldest.len();
-        if self.lacking < MANY_KEYS || self.lacking * DENSE < self.listed || !has_most_ahead {
+        let lacks_many = self.lacking >= MANY_KEYS && self.lacking * DENSE >= self.listed;
+        if !lacks_many || !has_most_ahead || !self.transfers.read_only.is_empty() {
             return None;
         }
         let rows = self.leaves.chunk_by(|a, b| a + 1 == *b);
@@ -315,7 +322,11 @@ impl Comparison {
             for leaf in std::mem::take(&mut self.equal) {
                 out.store(Component::AntiEntropy, StoreOperation::Recount { keyspace, leaf: Some(leaf) });
             }
-            return if self.transfers.has_failed { Progress::Failed } else { Progress::Done };
+            return match (self.transfers.has_failed, self.transfers.refusing.is_empty()) {
+                (true, _) => Progress::Failed,
+                (false, false) => Progress::Refused,
+                (false, true) => Progress::Done,
+            };
         }
         let Some(address) = view.address(self.peer) else { return Progress::Failed };
         let Some(wanted) = self.transfers.wanted().filter(|_| !self.leaves.is_empty()) else {

@@ -14,7 +14,7 @@
 //! - The leaf differs by the same amount in two consecutive rounds, and the other node did not examine it in
 //!   between.
 //! - The leaf differs in `MAX_ROUNDS` consecutive rounds.
-//! - The leaf differs during a repair that an operator requested.
+//! - The leaf differs during a repair that an operator requested, or before a change of the ring ends.
 //!
 //! If the lists are equal, one of the digests may be wrong, for example after damage. This node then computes
 //! its digest from the records again. The other node does the same when it examines the leaf itself.
@@ -24,13 +24,17 @@
 //! | `mod` | rounds |
 //! | `comparison` | the comparison of one keyspace with one replica |
 //! | `transfers` | the exchange of keys |
+//! | `late_answers` | keys that arrive after their comparison was given up |
+//! | `exchange` | the comparisons that a change of the ring waits for |
 //! | `given_up` | the removal of partitions that moved to other nodes |
 //! | `inquiries` | whether a damaged table may be given up |
 //! | `verification` | whether this store has all writes from before a period |
 
 mod comparison;
+mod exchange;
 mod given_up;
 mod inquiries;
+mod late_answers;
 mod transfers;
 mod verification;
 
@@ -46,15 +50,18 @@ use crate::ring::Token;
 use crate::store::{KeyspaceId, StoreOperation, StoreOutcome};
 use crate::tree::CollectTree;
 use comparison::{Comparison, Progress, WantedCopy};
+use exchange::Exchange;
 use given_up::GivenUp;
 use inquiries::Inquiries;
+use late_answers::LateAnswers;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
+use transfers::Transfers;
 use verification::Verification;
 
 /// The pause between two rounds.
 const ROUND_PAUSE: Duration = Duration::from_secs(5);
-/// The pause between two rounds that an operator requested.
+/// The pause between two rounds that an operator or a change of the ring waits for.
 const REQUESTED_PAUSE: Duration = Duration::from_secs(1);
 /// A leaf that differed in this many rounds in a row is examined, even if the difference changed each time or
 /// the other node examined it.
@@ -93,16 +100,12 @@ pub struct AntiEntropyCounters {
 pub struct RepairStatus {
     /// Whether the repair has finished. It finishes after a round in which no comparison failed, and no key
     /// differed that also differed in the previous round. If there was no previous round, no key may differ
-    /// at all.
+    /// at all. Neither counts if a replica takes no writes.
     pub done: bool,
     /// Keys that were sent to other replicas.
     pub sent: u64,
     /// Keys that were fetched from other replicas.
     pub fetched: u64,
-    /// Whether a round has compared all keyspaces with all replicas since the repair began. If so, this node
-    /// and each other replica have exchanged all writes from before the repair. Members that a change of the
-    /// ring does not wait for are left out.
-    pub exchanged: bool,
     /// Members that could not be compared: they cannot be reached, are not ready, or take no writes.
     pub missed: Vec<NodeId>,
 }
@@ -113,8 +116,8 @@ struct Repair {
     /// The keyspace to repair, or `None` for all keyspaces.
     keyspace: Option<KeyspaceId>,
     since: AntiEntropyCounters,
-    /// See [`RepairStatus::exchanged`].
-    exchanged: bool,
+    /// Whether a replica has refused a key because it takes no writes.
+    was_refused: bool,
     /// The keys that differed in this round, and in the one before.
     keys: BTreeSet<(KeyspaceId, Token)>,
     previous_keys: Option<BTreeSet<(KeyspaceId, Token)>>,
@@ -138,6 +141,8 @@ pub(crate) struct AntiEntropy {
     /// The comparisons that remain in this round, each as a replica and a keyspace.
     remaining: VecDeque<(NodeId, KeyspaceId)>,
     comparison: Option<Comparison>,
+    late_answers: LateAnswers,
+    pub(crate) exchange: Exchange,
     suspects: BTreeMap<(NodeId, KeyspaceId), BTreeMap<u16, Suspect>>,
     /// Whether leaves were examined in this round.
     examined: bool,
@@ -210,11 +215,39 @@ impl AntiEntropy {
             keyspace: keyspace
                 .filter(|_| running.as_ref().is_none_or(|running| running.keyspace == keyspace)),
             since: running.map_or(self.counters, |running| running.since),
-            exchanged: false,
+            was_refused: false,
             keys: BTreeSet::new(),
             previous_keys: None,
         });
-        (self.in_round, self.comparison, self.next_round) = (false, None, Duration::ZERO);
+        self.start_over();
+    }
+
+    /// Begins an exchange with all other members. Those that are `spared` need not take what they lack.
+    pub(crate) fn begin_exchange(&mut self, view: &ClusterView, spared: BTreeSet<NodeId>) {
+        self.exchange = Exchange::new(view, spared);
+        self.start_over();
+    }
+
+    pub(crate) fn end_exchange(&mut self) {
+        self.exchange = Exchange::default();
+    }
+
+    /// Lets a new round begin at once.
+    fn start_over(&mut self) {
+        self.give_up_comparison();
+        (self.in_round, self.next_round) = (false, Duration::ZERO);
+    }
+
+    fn give_up_comparison(&mut self) {
+        if let Some(comparison) = self.comparison.take() {
+            self.late_answers.expect(comparison.subject().1, comparison.transfers().unanswered());
+            self.failed = true;
+        }
+    }
+
+    /// Whether somebody waits for this comparison. It then examines every leaf that differs.
+    fn is_awaited(&self, subject: (NodeId, KeyspaceId)) -> bool {
+        self.repair.is_some() || self.exchange.owes(subject)
     }
 
     /// The state of the last requested repair.
@@ -228,7 +261,6 @@ impl AntiEntropy {
             done,
             sent: self.counters.sent - repair.since.sent,
             fetched: self.counters.fetched - repair.since.fetched,
-            exchanged: repair.exchanged,
             missed: self.missed.iter().copied().collect(),
         }
     }
@@ -270,8 +302,9 @@ impl AntiEntropy {
         if self.next_removal.take_if(|at| out.now.monotonic >= *at).is_some() {
             remove_ended(out);
         }
-        self.failed |=
-            self.comparison.take_if(|comparison| comparison.is_stuck(view, out.now.monotonic)).is_some();
+        if self.comparison.as_ref().is_some_and(|comparison| comparison.is_stuck(view, out.now.monotonic)) {
+            self.give_up_comparison();
+        }
         if self.comparison.is_some() || self.wanted_copy.is_some() {
             return;
         }
@@ -282,7 +315,8 @@ impl AntiEntropy {
             self.begin_round(view);
         }
         while let Some((peer, keyspace)) = self.remaining.pop_front() {
-            if !view.is_readable(peer) || !view.is_writable(peer) {
+            let is_awaited = self.is_awaited((peer, keyspace));
+            if !view.is_readable(peer) || !(view.is_writable(peer) || is_awaited) {
                 self.missed.insert(peer);
                 continue;
             }
@@ -293,11 +327,12 @@ impl AntiEntropy {
             // A thorough round exchanges each differing key in both directions. Two thorough rounds alternate
             // with two normal ones. A leaf that stays different is examined in every second or third round,
             // so it soon falls into a thorough round.
-            let is_thorough = self.repair.is_some() || self.counters.rounds % 4 >= 2;
+            let is_thorough = is_awaited || self.counters.rounds % 4 >= 2;
             self.comparison = Comparison::begin(peer, keyspace, is_thorough, view, out);
             if self.comparison.is_some() {
                 return;
             }
+            self.exchange.on_compared((peer, keyspace), &BTreeSet::new());
         }
         self.end_round(view, out);
     }
@@ -325,11 +360,11 @@ impl AntiEntropy {
     fn end_round(&mut self, view: &ClusterView, out: &mut Outbox<'_>) {
         self.in_round = false;
         self.counters.rounds += 1;
-        let pause = if self.repair.is_some() { REQUESTED_PAUSE } else { ROUND_PAUSE };
-        self.next_round = out.now.monotonic + pause;
+        let is_awaited = self.repair.is_some() || self.exchange.awaited(view).is_some();
+        self.next_round = out.now.monotonic + if is_awaited { REQUESTED_PAUSE } else { ROUND_PAUSE };
         let is_of_all = !self.failed && self.repair.as_ref().is_none_or(|r| r.keyspace.is_none());
         let is_complete = is_of_all && self.missed.is_empty();
-        self.end_repair(is_of_all && self.missed.is_subset(&view.absent));
+        self.end_repair();
         if self.inquiries.obstacle().is_some() {
             // Once a lost write is settled, it would count as deleted if an operator put its file back.
             self.verification = None;
@@ -345,21 +380,19 @@ impl AntiEntropy {
             self.overflowed.clear();
             self.has_forgotten = true;
         }
-        if is_complete && view.may_remove {
+        if view.may_remove && view.others().all(|node| view.is_readable(node)) {
             self.given_up.begin(view);
         }
     }
 
     /// Finishes a requested repair if this round had no failed comparison, and each key that differed was
     /// equal in the previous round. A key that clients are writing may differ in any round, but rarely in two
-    /// consecutive rounds. `is_complete` is true if this round compared all keyspaces with all other
-    /// replicas.
-    fn end_repair(&mut self, is_complete: bool) {
+    /// consecutive rounds. Keys that a replica does not take differ in every round.
+    fn end_repair(&mut self) {
         let Some(mut repair) = self.repair.take() else { return };
-        repair.exchanged |= is_complete;
         let keys = std::mem::take(&mut repair.keys);
         let is_new = repair.previous_keys.as_ref().is_some_and(|previous| previous.is_disjoint(&keys));
-        if !self.failed && (keys.is_empty() || is_new) {
+        if !self.failed && (keys.is_empty() || is_new || repair.was_refused) {
             self.last_repair = Some(self.status_of(&repair, true));
         } else {
             repair.previous_keys = Some(keys);
@@ -374,6 +407,7 @@ impl AntiEntropy {
         view: &ClusterView,
         out: &mut Outbox<'_>,
     ) -> Vec<DamagedRecord> {
+        let is_awaited = self.comparison.as_ref().is_some_and(|one| self.is_awaited(one.subject()));
         let Some(comparison) = &mut self.comparison else { return Vec::new() };
         let subject = comparison.subject();
         // A copy skips the keys that this store cannot read, so it would not help a damaged table.
@@ -386,10 +420,7 @@ impl AntiEntropy {
                     verification.compared(subject, found.keys().copied());
                 }
                 let suspects = self.suspects.entry(subject).or_default();
-                let leaves = match &self.repair {
-                    Some(_) => found.into_keys().collect(),
-                    None => judge(suspects, found),
-                };
+                let leaves = if is_awaited { found.into_keys().collect() } else { judge(suspects, found) };
                 self.examined |= !leaves.is_empty();
                 comparison.examine(leaves, view, out)
             }
@@ -416,10 +447,23 @@ impl AntiEntropy {
         self.inquiries.note_accepted(&mut unreadable, view);
         if let Some(repair) = &mut self.repair {
             repair.keys.extend(keys.into_iter().map(|token| (subject.1, token)));
+            repair.was_refused |= !comparison.transfers().read_only.is_empty();
         }
-        self.failed |= progress == Progress::Failed;
-        if progress != Progress::Waiting {
-            self.comparison = None;
+        match progress {
+            Progress::Waiting | Progress::Leaves(_) => {}
+            Progress::Failed => {
+                if comparison.transfers().has_failed {
+                    self.exchange.on_failed(subject);
+                }
+                self.give_up_comparison();
+            }
+            Progress::Done | Progress::Refused => {
+                let Transfers { refusing, read_only, .. } = comparison.transfers();
+                self.exchange.on_compared(subject, refusing);
+                self.missed.extend(read_only);
+                self.failed |= refusing != read_only;
+                self.comparison = None;
+            }
         }
         unreadable
     }
@@ -473,7 +517,17 @@ impl AntiEntropy {
         if self.inquiries.on_answer(&answer, view, out) {
             return Vec::new();
         }
+        if self.late_answers.on_answer(&answer, out) {
+            self.exchange.on_other_step();
+            return Vec::new();
+        }
         let Some(comparison) = &mut self.comparison else { return Vec::new() };
+        if matches!(
+            answer,
+            Message::KeyList { result: Ok(_), .. } | Message::WriteAnswer { result: Ok(()), .. }
+        ) {
+            self.exchange.on_step(comparison.subject());
+        }
         let progress = comparison.on_answer(answer, view, &mut self.counters, out);
         self.on_progress(progress, view, out)
     }
@@ -482,7 +536,7 @@ impl AntiEntropy {
     pub(crate) fn on_connection_lost(&mut self, address: &Address, view: &ClusterView) {
         let peer = self.comparison.as_ref().map(|comparison| comparison.subject().0);
         if peer.is_some_and(|peer| view.address(peer) == Some(address)) {
-            (self.comparison, self.failed) = (None, true);
+            self.give_up_comparison();
         }
     }
 
@@ -512,6 +566,7 @@ impl AntiEntropy {
     fn on_recounted(&mut self, outcome: &StoreOutcome, out: &Outbox<'_>) {
         let Some(recount) = &mut self.recount else { return };
         self.counters.recounts += 1;
+        self.exchange.on_other_step();
         let now = out.now.monotonic;
         recount.ticket = None;
         recount.next_at = now + (now - recount.asked_at) * (RECOUNT_SHARE - 1);
@@ -563,27 +618,6 @@ fn judge(suspects: &mut BTreeMap<u16, Suspect>, found: BTreeMap<u16, u64>) -> Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::Moment;
-    use crate::outbox::Sender;
-
-    /// Runs one round without other replicas. Returns whether the repair then reports both `done` and
-    /// `exchanged`.
-    fn exchanged(anti_entropy: &mut AntiEntropy) -> bool {
-        let (mut sender, mut effects) = (Sender::new(1, NodeId(1), "n1:1"), Vec::new());
-        let mut out =
-            sender.outbox(Moment { monotonic: Duration::from_secs(1), wall_millis: 0 }, &mut effects);
-        anti_entropy.tick(&ClusterView::default(), &mut out);
-        anti_entropy.repair_status().is_some_and(|repair| repair.done && repair.exchanged)
-    }
-
-    #[test]
-    fn a_repair_of_one_keyspace_is_no_full_comparison() {
-        let mut anti_entropy = AntiEntropy::default();
-        anti_entropy.repair(Some(KeyspaceId(1)));
-        assert!(!exchanged(&mut anti_entropy));
-        anti_entropy.repair(None);
-        assert!(exchanged(&mut anti_entropy));
-    }
 
     #[test]
     fn a_leaf_is_examined_if_its_difference_stays_or_never_ends() {

@@ -12,7 +12,7 @@ use crate::ring::Token;
 use crate::store::{KeyspaceId, Page, Record, StoreFailure, StoreOperation, StoreOutcome};
 use crate::window::Window;
 use esker::Slice;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// The bounds on the number of keys that are exchanged at the same time.
@@ -68,6 +68,10 @@ pub(super) struct Transfers {
     waiting: VecDeque<Transfer>,
     /// Whether the exchange of a key failed. A later round tries again.
     pub(super) has_failed: bool,
+    /// Those of the two replicas that have refused a key.
+    pub(super) refusing: BTreeSet<NodeId>,
+    /// Those of them that take no writes. They are offered no further key.
+    pub(super) read_only: BTreeSet<NodeId>,
     /// Records that this store reads, to send them.
     reading: BTreeMap<Ticket, Transfer>,
     /// Records that were sent and not answered yet, with the recipients and times. Fetched records are sent
@@ -90,6 +94,8 @@ impl Transfers {
             keyspace,
             waiting: VecDeque::new(),
             has_failed: false,
+            refusing: BTreeSet::new(),
+            read_only: BTreeSet::new(),
             reading: BTreeMap::new(),
             sent: BTreeMap::new(),
             fetching: BTreeMap::new(),
@@ -110,7 +116,10 @@ impl Transfers {
         while self.in_progress() < self.window.records()
             && let Some(transfer) = self.waiting.pop_front()
         {
-            self.begin(transfer, address, view.me, out);
+            let recipient = if transfer.is_fetch { view.me } else { self.peer };
+            if !self.read_only.contains(&recipient) {
+                self.begin(transfer, address, view.me, out);
+            }
         }
         self.in_progress() == 0
     }
@@ -118,6 +127,11 @@ impl Transfers {
     /// How many more keys it could begin within a round trip. `None` while enough are waiting.
     pub(super) fn wanted(&self) -> Option<usize> {
         Some(self.window.records()).filter(|&window| self.waiting.len() < window)
+    }
+
+    /// The questions of the keys that are on their way.
+    pub(super) fn unanswered(&self) -> impl Iterator<Item = QuestionId> {
+        self.sent.keys().chain(self.fetching.keys()).copied()
     }
 
     fn in_progress(&self) -> usize {
@@ -200,7 +214,12 @@ impl Transfers {
                         self.window.note_answer(1, out.now.monotonic.saturating_sub(at));
                     }
                     Err(Refusal::Store(StoreFailure::Unreadable(_))) => self.is_damaged(key, to),
-                    Err(_) => self.has_failed = true,
+                    Err(refusal) => {
+                        self.refusing.insert(to);
+                        if matches!(refusal, Refusal::Store(StoreFailure::ReadOnly(_))) {
+                            self.read_only.insert(to);
+                        }
+                    }
                 }
             }
             Message::ReadAnswer { question, result } => {

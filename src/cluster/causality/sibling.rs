@@ -77,6 +77,14 @@ impl Sibling {
         }
     }
 
+    /// The length of the value, whether its bytes are loaded or not. 0 for a tombstone.
+    pub(crate) fn value_len(&self) -> usize {
+        match self.content {
+            Content::Value { len, .. } => len as usize,
+            Content::Tombstone => 0,
+        }
+    }
+
     /// Returns whether the sibling is a value that has expired at the time `wall_millis`.
     pub fn has_expired(&self, wall_millis: u64) -> bool {
         self.expires_at.is_some_and(|end| end <= wall_millis)

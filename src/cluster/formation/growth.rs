@@ -22,10 +22,11 @@
 //! ```text
 //!   state               reads and writes need quorums of    the next step waits until
 //!   the member joins    the old ring                        the member has copied its partitions
-//!   partitions move     both rings                          all members know this, have compared their data, and keep no hints
+//!   partitions move     both rings                          all members know this, and have compared their data
 //!   the move ended      the new ring
 //! ```
-//! After that, a replica that gave a partition up removes the keys of that partition.
+//! After that, a replica that gave a partition up removes the keys of that partition. It need not have taken
+//! any write meanwhile; see [`spared`](mod@super::spared).
 //!
 //! The same reasoning holds for other consistency levels. For example, reads at ONE see all writes at ALL,
 //! because these writes also wait for the node that is joining.

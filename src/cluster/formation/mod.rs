@@ -31,7 +31,9 @@ mod next_epoch;
 mod other_states;
 mod plan;
 mod resizing;
+mod room;
 mod shrinking;
+mod spared;
 mod state_change;
 
 pub(crate) use join::{Heard, MIN_AGE};
@@ -40,6 +42,8 @@ pub use kept::{Decisions, Promise, keep, kept, kept_decisions};
 pub(crate) use leadership::is_successor;
 pub(crate) use other_states::OtherStates;
 pub use plan::{BYTES_PER_SECOND, NodePlan, PartitionSizes, Plan, Proposal, partition_sizes};
+pub use room::Growth;
+pub(crate) use spared::spared;
 
 use crate::component::Component;
 use crate::config::NodeConfig;

@@ -24,8 +24,8 @@ pub(crate) struct OtherStates {
     pub(crate) address_mismatch: bool,
     /// The members that are down.
     pub(crate) down: Vec<NodeId>,
-    /// Whether a voter has been down for longer than a restart takes.
-    pub(crate) has_long_down: bool,
+    /// Whether a voter has been down for longer than a restart takes, or the running change has stalled.
+    pub(crate) is_held_up: bool,
     /// The member that handles changes of the cluster: the leader, or the member that should replace it.
     pub(crate) acting: Option<NodeId>,
     /// This node's status as a voter on cluster states.
@@ -44,8 +44,8 @@ pub(crate) struct OtherStates {
     /// Whether the member that is joining has copied all data that it will store.
     pub(crate) has_copied: bool,
     /// Whether every member has finished its work for this epoch. While new replicas copy partitions, that
-    /// means copying the partitions that the member gains. While partitions move, it means having the same
-    /// data as the other replicas, and no hints.
+    /// means copying the partitions that the member gains. While partitions move, it means having
+    /// exchanged its data with the other replicas.
     pub(crate) has_moved: bool,
     /// A member that wants to leave, and whose partitions must first move to other members.
     pub(crate) leaver: Option<NodeId>,

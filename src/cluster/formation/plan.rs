@@ -176,12 +176,17 @@ fn next_ring(
     }
 }
 
-/// The ring after a member has left.
-fn ring_without(mut state: ClusterState, node: NodeId, down: &BTreeSet<NodeId>) -> Option<Ring> {
-    if state.founder == node {
-        // The leader hands over to another member before it leaves.
-        state.founder = state.members.iter().map(|member| member.id).find(|id| *id != node)?;
+/// The leader hands over to another member before it leaves.
+pub(super) fn with_other_leader(mut state: ClusterState, leaver: NodeId) -> Option<ClusterState> {
+    if state.founder == leaver {
+        state.founder = state.members.iter().map(|member| member.id).find(|id| *id != leaver)?;
     }
+    Some(state)
+}
+
+/// The ring after a member has left.
+fn ring_without(state: ClusterState, node: NodeId, down: &BTreeSet<NodeId>) -> Option<Ring> {
+    let state = with_other_leader(state, node)?;
     if state.can_shrink() {
         without(state, node)?.ring.filter(|_| down.is_empty())
     } else {

@@ -6,7 +6,7 @@
 //! ```text
 //!   state                   reads and writes need quorums of    the next step waits until
 //!   new replicas copy       the old copies                      each one has copied the keyspace
-//!   both numbers count      the old and the new copies          all members know this, have compared their data, and keep no hints
+//!   both numbers count      the old and the new copies          all members know this, and have compared their data
 //!   the change has ended    the new copies
 //! ```
 //! A change to fewer copies begins in the second state. This is like a member that
@@ -20,7 +20,7 @@
 //! nodes queue the requests for it. Each node compares its data only after its earlier requests have ended.
 //! So no request of the old mode overlaps one of the new mode, and the new mode begins on replicas that have
 //! every acknowledged write. Asking for the previous mode cancels the change. So does the leader if a member
-//! stays down, because the pause could not end without it.
+//! stays down or the change stalls, because the pause might never end.
 
 use super::other_states::OtherStates;
 use crate::causality::ConflictMode;
@@ -42,7 +42,7 @@ pub(super) enum Step {
 impl Step {
     /// The step that is possible now.
     pub(super) fn next(state: &ClusterState, known: &OtherStates) -> Option<Step> {
-        if state.resize?.is_pause() && known.has_long_down {
+        if state.resize?.is_pause() && known.is_held_up {
             return Some(Step::Resume);
         }
         let resize = state.resize.filter(|_| known.may_resize() && known.has_moved)?;
@@ -73,7 +73,7 @@ impl Step {
             }
             Step::Resume => {
                 let mode = keyspace.mode;
-                set_mode(&mut state, at, mode) + ", because a member is down"
+                set_mode(&mut state, at, mode) + ", because a member is down or the change makes no progress"
             }
         };
         Some((state, what))

@@ -4,7 +4,7 @@
 //! ```text
 //!   state                 reads and writes need quorums of    the next step waits until
 //!   the others copy       the old ring                        each one has copied what it gains from the member that leaves
-//!   partitions move       both rings                          all members know this, have compared their data, and keep no hints
+//!   partitions move       both rings                          all members know this, and have compared their data
 //!   the member has left   the new ring
 //! ```
 //! This is like [adding a member](super::growth) to such a cluster, with one difference: the nodes that gain

@@ -7,6 +7,12 @@
 //! Hints are stored in the engine, and their number is bounded. A fallback's copy counts as an
 //! acknowledgement only at level ANY, and at level ONE if the request is sloppy. Hints are listed and sent in
 //! batches, as long as their [`Window`] has room.
+//!
+//! A hint may outlast a change of the ring; see [`route`].
+//!
+//! No timeout tells a lost hint from a long value on a slow link, or from a slow disk. So an overdue hint is
+//! followed by a *probe*: an empty write, which queues behind it on both. Only if that is answered first are
+//! the hints sent again.
 
 use crate::causality::{Sibling, SiblingSet};
 use crate::cluster_view::ClusterView;
@@ -31,21 +37,29 @@ const MIN_SENT: usize = 32;
 const MAX_SENT: usize = 4096;
 /// The pause before hints are listed again, after the list has ended or something has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long to wait for an acknowledgement.
+/// When an acknowledgement is overdue.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between two probes.
+const PROBE_EVERY: Duration = Duration::from_secs(1);
 
 /// The hints for one target, and the progress of their delivery.
 #[derive(Debug, Default)]
 struct Delivery {
     /// The approximate number of hints. It is reset to 0 when a listing from the beginning finds no hints.
     waiting: u64,
+    /// The number of hints that were delivered or dropped.
+    finished: u64,
     /// Whether a hint may have been added since the current list was requested.
     may_have_more: bool,
     /// The last hint listed. The next batch begins after it.
     after: Option<HintKey>,
     listing: Option<Ticket>,
+    /// The epoch in which the list was requested.
+    listed_in: u64,
     /// The hints that were sent and not acknowledged, oldest first.
     sent: BTreeMap<QuestionId, SentHint>,
+    /// The probe that follows them, and when it is repeated.
+    probe: Option<(QuestionId, Duration)>,
     window: Window<MIN_SENT, MAX_SENT>,
     next_try: Duration,
 }
@@ -54,6 +68,7 @@ struct Delivery {
 struct SentHint {
     key: HintKey,
     stamp: u64,
+    recipient: NodeId,
     at: Duration,
 }
 
@@ -63,17 +78,27 @@ impl Delivery {
     fn next_batch(&self) -> Option<usize> {
         let room = self.window.records().saturating_sub(self.sent.len()).min(BATCH);
         let is_due = self.sent.is_empty() || (self.after.is_some() && room >= MIN_SENT);
-        (is_due && self.listing.is_none()).then_some(room)
+        (is_due && self.listing.is_none() && self.probe.is_none()).then_some(room)
     }
 
-    /// When the oldest unanswered hint counts as lost.
-    fn deadline(&self) -> Option<Duration> {
-        self.sent.values().next().map(|oldest| oldest.at + ANSWER_TIMEOUT)
+    /// When the next probe is due.
+    fn probe_at(&self) -> Option<Duration> {
+        let oldest = self.sent.values().next()?;
+        Some(self.probe.map_or(oldest.at + ANSWER_TIMEOUT, |(_, again)| again))
+    }
+
+    fn send_probe(&mut self, view: &ClusterView, out: &mut Outbox<'_>) {
+        let Some(SentHint { key, recipient, .. }) = self.sent.values().next() else { return };
+        let Some(to) = view.address(*recipient) else { return self.start_over(out.now.monotonic) };
+        let question = self.probe.map_or_else(|| out.question(Component::Handoff), |(question, _)| question);
+        out.send(to, Message::known(question, key.keyspace, key.key.clone(), SiblingSet::new(), false));
+        self.probe = Some((question, out.now.monotonic + PROBE_EVERY));
     }
 
     /// Gives up on the hints that were sent, and lists all hints again after a pause.
     fn start_over(&mut self, now: Duration) {
         self.sent.clear();
+        self.probe = None;
         self.window = Window::default();
         // A listing in progress may have started in the middle, so it cannot prove that no hints are left.
         self.may_have_more = true;
@@ -90,17 +115,44 @@ pub(crate) struct HintTotals {
     pub(crate) delivered: u64,
 }
 
-/// Whether `node` is no longer a member. Hints for such a node are not needed.
+/// Whether `node` is no longer a member.
 fn has_left(node: NodeId, view: &ClusterView) -> bool {
     view.ring.is_some() && !view.members.contains_key(&node)
 }
 
-/// Whether a hint can be dropped because its target no longer stores the key. This is safe: all replicas had
-/// all data when the target gave up the key or left the cluster.
-fn is_obsolete(hint: &HintKey, view: &ClusterView) -> bool {
-    let gave_up =
-        || view.keyspace(hint.keyspace).is_some() && !view.is_replica(hint.keyspace, &hint.key, hint.target);
-    has_left(hint.target, view) || view.ring.is_some() && gave_up()
+/// What happens with a listed hint.
+enum Route {
+    Send(NodeId, SiblingSet),
+    Drop,
+    /// It waits for a replica that can take it.
+    Keep,
+}
+
+/// Decides where a hint goes, now that the ring may have changed.
+///
+/// A change has carried all records of the old replicas to the new ones. So a marker is void once its holder
+/// or its target has given the key up. But a fallback's copy may be the only one of a write. If its target has
+/// given the key up, another replica gets it.
+fn route(Hint { key: HintKey { target, keyspace, key }, set, copy, .. }: &Hint, view: &ClusterView) -> Route {
+    let is_placed = view.ring.is_some() && view.keyspace(*keyspace).is_some();
+    let gave_up = |node| has_left(node, view) || is_placed && !view.is_replica(*keyspace, key, node);
+    let replicas = || view.replicas(*keyspace, key).ring;
+    if gave_up(*target) {
+        if copy.is_empty() || !is_placed {
+            return Route::Drop;
+        }
+        let recipient = replicas().into_iter().find(|node| view.is_writable(*node));
+        return recipient.map_or(Route::Keep, |node| Route::Send(node, copy.clone()));
+    }
+    // A target that is giving the key up may have compared its data already.
+    if !copy.is_empty() && view.is_moving() && !view.waits_for_hints() && !replicas().contains(target) {
+        return Route::Keep;
+    }
+    match (gave_up(view.me), copy.is_empty()) {
+        (false, _) => Route::Send(*target, set.clone()),
+        (true, false) => Route::Send(*target, copy.clone()),
+        (true, true) => Route::Drop,
+    }
 }
 
 /// Stores hints and delivers them.
@@ -127,6 +179,11 @@ impl Handoff {
             .iter()
             .filter(|(_, delivery)| delivery.waiting > 0)
             .map(|(node, delivery)| (*node, delivery.waiting))
+    }
+
+    /// A number that grows with each hint for `target` that is delivered or dropped.
+    pub(crate) fn finished_for(&self, target: NodeId) -> u64 {
+        self.targets.get(&target).map_or(0, |delivery| delivery.finished)
     }
 
     /// The target of the hints that a pending store operation writes, lists or deletes.
@@ -195,6 +252,7 @@ impl Handoff {
                 // Operations and their outcomes may be reordered, so `waiting` may be out of date.
                 delivery.waiting = waiting.max(1);
                 delivery.may_have_more = true;
+                delivery.finished += u64::from(is_delivered);
                 self.totals.overflowed += u64::from(overflowed);
             }
             StoreOutcome::Hints { hints, unreadable } if delivery.listing == Some(ticket) => {
@@ -210,8 +268,11 @@ impl Handoff {
                     }
                     return unreadable;
                 }
-                delivery.after = hints.last().map(|hint| hint.key.clone());
-                self.send(node, hints, view, config, out);
+                // In an earlier epoch, this store may have had no record of a key that it stores now.
+                if delivery.listed_in == view.epoch {
+                    delivery.after = hints.last().map(|hint| hint.key.clone());
+                    hints.into_iter().for_each(|hint| self.send(hint, view, config, out));
+                }
                 return unreadable;
             }
             StoreOutcome::Failed(_) if delivery.listing == Some(ticket) => {
@@ -230,31 +291,25 @@ impl Handoff {
         Vec::new()
     }
 
-    fn send(
-        &mut self,
-        node: NodeId,
-        hints: Vec<Hint>,
-        view: &ClusterView,
-        config: &NodeConfig,
-        out: &mut Outbox<'_>,
-    ) {
-        let (obsolete, hints): (Vec<Hint>, Vec<Hint>) =
-            hints.into_iter().partition(|hint| is_obsolete(&hint.key, view));
-        obsolete.into_iter().for_each(|hint| self.drop_hint(node, hint.key, hint.stamp, out));
-        let (Some(address), Some(delivery)) = (view.address(node), self.targets.get_mut(&node)) else {
+    fn send(&mut self, hint: Hint, view: &ClusterView, config: &NodeConfig, out: &mut Outbox<'_>) {
+        let (route, Hint { key, stamp, .. }) = (route(&hint, view), hint);
+        let (recipient, set) = match route {
+            Route::Send(recipient, set) => (recipient, set),
+            Route::Drop => return self.drop_hint(key.target, key, stamp, out),
+            Route::Keep => return,
+        };
+        let (Some(to), Some(delivery)) = (view.address(recipient), self.targets.get_mut(&key.target)) else {
             return;
         };
-        for Hint { key, stamp, set } in hints {
-            delivery.window.note_record(key.key.len() + set.value_bytes());
-            let question = out.question(Component::Handoff);
-            let message = if protected!(config, MergedHints) {
-                Message::known(question, key.keyspace, key.key.clone(), set, false)
-            } else {
-                as_new_write(question, &key, &set, view)
-            };
-            delivery.sent.insert(question, SentHint { key, stamp, at: out.now.monotonic });
-            out.send(address, message);
-        }
+        delivery.window.note_record(key.key.len() + set.value_bytes());
+        let question = out.question(Component::Handoff);
+        let message = if protected!(config, MergedHints) {
+            Message::known(question, key.keyspace, key.key.clone(), set, false)
+        } else {
+            as_new_write(question, &key, &set, view)
+        };
+        delivery.sent.insert(question, SentHint { key, stamp, recipient, at: out.now.monotonic });
+        out.send(to, message);
     }
 
     fn drop_hint(&mut self, target: NodeId, hint: HintKey, stamp: u64, out: &mut Outbox<'_>) {
@@ -271,9 +326,17 @@ impl Handoff {
         result: Result<(), Refusal>,
         out: &mut Outbox<'_>,
     ) -> Option<HintKey> {
+        let is_probed = |delivery: &&mut Delivery| delivery.probe.is_some_and(|(probe, _)| probe == question);
+        if let Some(delivery) = self.targets.values_mut().find(is_probed) {
+            delivery.start_over(out.now.monotonic);
+            return None;
+        }
         let found = self.targets.iter_mut().find(|(_, delivery)| delivery.sent.contains_key(&question));
         let (&node, delivery) = found?;
-        let SentHint { key: hint, stamp, at } = delivery.sent.remove(&question)?;
+        let SentHint { key: hint, stamp, at, .. } = delivery.sent.remove(&question)?;
+        if delivery.sent.is_empty() {
+            delivery.probe = None;
+        }
         match result {
             Ok(()) => {
                 delivery.window.note_answer(1, out.now.monotonic.saturating_sub(at));
@@ -303,8 +366,8 @@ impl Handoff {
     pub(crate) fn tick(&mut self, view: &ClusterView, out: &mut Outbox<'_>) {
         let now = out.now.monotonic;
         for (&node, delivery) in &mut self.targets {
-            if delivery.deadline().is_some_and(|deadline| now >= deadline) {
-                delivery.start_over(now);
+            if delivery.probe_at().is_some_and(|at| now >= at) {
+                delivery.send_probe(view, out);
             }
             let Some(limit) = delivery.next_batch() else { continue };
             let takes_hints = has_left(node, view) || (view.is_writable(node) && node != view.me);
@@ -314,6 +377,7 @@ impl Handoff {
             let operation = StoreOperation::Hints { target: node, after: delivery.after.clone(), limit };
             let ticket = out.store(Component::Handoff, operation);
             delivery.listing = Some(ticket);
+            delivery.listed_in = view.epoch;
             delivery.may_have_more = false;
             self.tickets.insert(ticket, node);
         }
@@ -325,7 +389,7 @@ impl Handoff {
             self.targets.iter().filter(|(node, delivery)| delivery.waiting > 0 && view.is_writable(**node));
         // No timer is needed while the store lists hints: the result arrives as an event.
         let timers =
-            |delivery: &Delivery| [delivery.deadline(), delivery.next_batch().map(|_| delivery.next_try)];
+            |delivery: &Delivery| [delivery.probe_at(), delivery.next_batch().map(|_| delivery.next_try)];
         open.flat_map(|(_, delivery)| timers(delivery)).flatten().min()
     }
 

@@ -47,6 +47,10 @@ pub struct Note {
     pub vote_millis: u64,
     /// What the node's driver has [announced](crate::Node::announce).
     pub announced: u64,
+    /// A number that changes whenever the node gets on with a copy, or with its part of a change.
+    pub steps: u64,
+    /// How many more bytes of data its disk can take, if it knows.
+    pub room_bytes: Option<u64>,
 }
 
 /// What a node's gossip says of its clocks. `clocks` explains them.

@@ -81,20 +81,11 @@ impl Data {
         }
     }
 
-    /// Whether this node now takes part in *settling*: finding the period up to which all members have all
-    /// writes. A node takes part even before it has all its data, so that it learns early which period is
-    /// settled.
-    fn settles(&self, Cluster { config, view, .. }: &Cluster) -> bool {
-        protected!(config, AntiEntropy)
-            && view.ring.is_some()
-            && !view.address_mismatch
-            && self.replica.read_only.is_none()
-    }
-
-    /// Whether this node takes part in anti-entropy now.
+    /// Whether this node takes part in anti-entropy now. One that takes no writes can still give what it has,
+    /// and remove what it has given up.
     pub(super) fn compares(&self, cluster: &Cluster) -> bool {
         // A joining node has nothing to compare yet, and that must not be mistaken for a finished comparison.
-        self.settles(cluster) && cluster.view.joining != Some(cluster.view.me) && self.replica.answers_reads()
+        is_in_place(cluster) && cluster.view.joining != Some(cluster.view.me) && self.replica.answers_reads()
     }
 
     /// Runs the timers of all parts but `copying`. A node that `stops` neither settles nor compares.
@@ -104,8 +95,9 @@ impl Data {
         self.replica.tick(out);
         self.handoff.tick(view, out);
         self.handoff.report_delivered(out);
-        if !stops && self.settles(cluster) {
-            if self.settling.tick_clocks(&mut cluster.clocks, view, out) {
+        if !stops && is_in_place(cluster) {
+            // A node settles even before it has all its data, so that it learns early which period is settled.
+            if self.replica.read_only.is_none() && self.settling.tick_clocks(&mut cluster.clocks, view, out) {
                 self.settling.tick(cluster.reached_millis(), config, &mut self.anti_entropy, view, out);
             }
             if self.compares(cluster) {
@@ -240,4 +232,9 @@ impl Data {
             self.replica.tell_cleared(address, out);
         }
     }
+}
+
+/// Whether this node has its place in a ring, so that it can settle periods and compare data.
+fn is_in_place(Cluster { config, view, .. }: &Cluster) -> bool {
+    protected!(config, AntiEntropy) && view.ring.is_some() && !view.address_mismatch
 }

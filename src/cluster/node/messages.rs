@@ -5,6 +5,7 @@ use super::Node;
 use super::address::{is_fenced, on_moved_member};
 use super::cluster::Cluster;
 use super::report::join_delay_text;
+use super::stalls::own_steps;
 use super::strangers::send_notice;
 use crate::clocks::Standstill;
 use crate::config::protected;
@@ -302,6 +303,8 @@ impl Node {
             delays_clients: data.coordinator.client_latency.is_raised,
             vote_millis: data.replica.vote_time.millis,
             announced: cluster.peers.announced,
+            steps: own_steps(cluster, data),
+            room_bytes: cluster.peers.room_bytes,
         };
         cluster.compare_disks(note.vote_millis);
         let Some(list) = &mut cluster.peers.list else { return };

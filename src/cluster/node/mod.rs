@@ -24,6 +24,7 @@ mod peers;
 mod queue;
 mod report;
 mod ring_change;
+mod stalls;
 mod stored;
 mod strangers;
 #[cfg(test)]
@@ -59,6 +60,7 @@ use other_states::other_states;
 use peers::Peers;
 use queue::Queue;
 use ring_change::RingChange;
+use stalls::{Stalls, Work};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use strangers::Strangers;
@@ -74,6 +76,7 @@ pub struct Node {
     forwarded: ForwardedWrites,
     departure: Departure,
     ring_change: RingChange,
+    stalls: Stalls,
     address_request: AddressRequest,
     strangers: Strangers,
     /// When the timers were last checked.
@@ -128,6 +131,7 @@ impl Node {
             forwarded: ForwardedWrites::default(),
             departure: Departure::default(),
             ring_change: RingChange::default(),
+            stalls: Stalls::default(),
             address_request: AddressRequest::default(),
             strangers: Strangers::default(),
             ticked_at: Duration::ZERO,
@@ -345,7 +349,7 @@ impl Node {
             return;
         }
         self.tick_gossip(now, effects);
-        let Node { identity, cluster, data, departure, ring_change, .. } = self;
+        let Node { identity, cluster, data, departure, ring_change, stalls, .. } = self;
         let out = &mut self.sender.outbox(now, effects);
         identity.verify(cluster, &mut data.replica, out);
         identity.tick_marks(cluster, &data.replica, out);
@@ -360,13 +364,14 @@ impl Node {
         cluster.view.retires = departure.retires(cluster);
         ring_change.tick_agreement(cluster, data);
         ring_change.tick_comparison(cluster, data, out);
+        stalls.tick(cluster, data, departure.draining, at);
         let others = |state: &ClusterState| {
             let (vote, absent) =
                 (cluster.vote(&identity.stored), cluster.absence.for_leader(state, &cluster.view.absent));
             let mut known =
                 other_states(state, &cluster.view, &cluster.peers, vote, identity.stored.actor, absent);
             known.has_moved &= ring_change.has_done_its_part(cluster, data, departure);
-            known.has_long_down = cluster.absence.has_long_down();
+            known.is_held_up = cluster.absence.has_long_down() || stalls.has(Work::Change);
             known
         };
         let known = cluster.state().map_or_else(OtherStates::default, others);

@@ -16,10 +16,21 @@ use std::collections::BTreeSet;
 
 impl Node {
     pub(super) fn seen(&self) -> NodeView<'_> {
-        let Node { cluster, data, departure, strangers, sender, .. } = self;
+        let Node { cluster, data, departure, strangers, sender, stalls, .. } = self;
         let has_done_its_part = self.ring_change.has_done_its_part(cluster, data, departure);
         let (view, verify_until, now) = (&cluster.view, self.identity.verify_until, self.ticked_at);
-        NodeView { cluster, view, data, departure, strangers, sender, has_done_its_part, verify_until, now }
+        NodeView {
+            cluster,
+            view,
+            data,
+            departure,
+            strangers,
+            sender,
+            stalls,
+            has_done_its_part,
+            verify_until,
+            now,
+        }
     }
 
     /// How many bytes of keys and values a member has lately copied in a second. `None` if it copies nothing.
@@ -90,6 +101,11 @@ impl Node {
     /// Sets bits that this node passes to all members in its gossip. The driver says what they mean.
     pub fn announce(&mut self, bits: u64) {
         self.cluster.peers.announced = bits;
+    }
+
+    /// Tells all members how many more bytes of data this node's disk can take.
+    pub fn announce_room(&mut self, bytes: Option<u64>) {
+        self.cluster.peers.room_bytes = bytes;
     }
 
     /// What each other member has [announced](Node::announce). Members that are down or have not been

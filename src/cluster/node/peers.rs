@@ -22,6 +22,8 @@ pub(super) struct Peers {
     pub(super) changed_at: Duration,
     /// What the driver has [announced](crate::Node::announce).
     pub(super) announced: u64,
+    /// The [room](crate::Node::announce_room) on this node's disk.
+    pub(super) room_bytes: Option<u64>,
 }
 
 impl Peers {

@@ -1,6 +1,6 @@
 //! [`RingChange`]: this node's part in a change of the ring. It tracks who knows the new state, and runs
-//! *full comparisons*: the node compares all its data with all other members, until nothing differs. Changes
-//! of the ring wait for these comparisons; see `formation/growth.rs` and `formation/shrinking.rs`.
+//! *full comparisons*: the node exchanges all keys that differ with all other members. Changes of the ring
+//! wait for these comparisons; see `formation/growth.rs` and `formation/shrinking.rs`.
 //!
 //! - A node that leaves its cluster creates no more versions, and compares its data. Then it announces that
 //!   it is drained.
@@ -11,11 +11,12 @@ use super::cluster::Cluster;
 use super::data::Data;
 use super::departure::Departure;
 use crate::cluster_view::ClusterView;
-use crate::formation::is_successor;
+use crate::formation::{is_successor, spared};
 use crate::id::NodeId;
 use crate::membership::MemberInfo;
 use crate::outbox::Outbox;
 use crate::state::Reshaping;
+use crate::tree::CollectTree;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -80,13 +81,11 @@ impl RingChange {
         }
         if all_know {
             self.was_agreed |= !view.address_mismatch;
-            view.may_remove =
-                data.coordinator.has_ended(self.last_old_task) && data.handoff.waiting().next().is_none();
+            view.may_remove = data.coordinator.has_ended(self.last_old_task);
         }
     }
 
-    /// Starts a comparison if one is needed. Starts over if the members have changed since, or if some could
-    /// not be compared.
+    /// Starts a comparison if one is needed. Starts over if the members have changed since.
     pub(super) fn tick_comparison(&mut self, cluster: &Cluster, data: &mut Data, out: &mut Outbox<'_>) {
         let (view, now) = (&cluster.view, out.now.monotonic);
         // A comparison waits until all members know of a move. From then on, every write needs enough
@@ -97,15 +96,18 @@ impl RingChange {
         let has_swept = data.sweep_journals(!waits, cluster, out);
         if waits || !has_swept || !(view.retires || view.is_moving()) {
             self.comparison = None;
-            return;
+            return data.anti_entropy.end_exchange();
         }
         if self.comparison.as_ref().is_some_and(|comparison| now < comparison.since + PAUSE) {
             return;
         }
-        let is_partial =
-            || data.anti_entropy.repair_status().is_none_or(|repair| repair.done && !repair.exchanged);
-        if self.is_comparison_outdated(cluster) || is_partial() {
-            data.anti_entropy.repair(None);
+        if self.is_comparison_outdated(cluster) {
+            let spared = match cluster.state() {
+                Some(state) if view.is_moving() => spared(state),
+                // The others have all other keys, and must get those of this node.
+                _ => [view.me].into_iter().collect_tree(),
+            };
+            data.anti_entropy.begin_exchange(view, spared);
             self.comparison = Some(FullComparison { epoch: view.epoch, since: now });
         }
     }
@@ -118,13 +120,13 @@ impl RingChange {
         })
     }
 
-    /// Whether the members have the same data as this node, and it keeps no hints for them. Absent members do
-    /// not count.
+    /// Whether this node has exchanged its data with the members. Absent members do not count.
     fn has_compared(&self, cluster: &Cluster, data: &Data) -> bool {
-        let repair = data.anti_entropy.repair_status();
+        let view = &cluster.view;
+        let has_hints = || data.handoff.waiting().any(|(node, _)| !view.absent.contains(&node));
         !self.is_comparison_outdated(cluster)
-            && data.handoff.waiting().all(|(node, _)| cluster.view.absent.contains(&node))
-            && repair.is_some_and(|repair| repair.exchanged)
+            && data.anti_entropy.exchange.awaited(view).is_none()
+            && !(view.waits_for_hints() && has_hints())
     }
 
     /// Whether this node wants to leave the cluster, and the others have everything that it has.

@@ -1,6 +1,7 @@
 //! Which page a [`Rebuild`] asks of each source next.
 
 use super::known::{Known, next_leaves};
+use super::page_request::PageRequest;
 use super::{Rebuild, SourceProgress};
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -11,7 +12,6 @@ use crate::outbox::Outbox;
 use crate::store::{COPIED_RECORDS, KeyspaceId, PAGE_BYTES, leaf_of};
 use crate::window::Window;
 use std::ops::Range;
-use std::time::Duration;
 
 /// The largest number of leaves (small ranges of keys) in one request for a page. If there is little data,
 /// one page holds the records of many leaves.
@@ -21,8 +21,6 @@ const ASKED_LEAVES: usize = 4096;
 const RECORDS_IN_USE: usize = 64;
 /// A source fills its buffer with at least so many pages.
 const PAGES_OF_A_LOAD: usize = 2;
-/// How long to wait for a page.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The index of a keyspace, and a leaf in it.
 type Place = (usize, u32);
@@ -61,12 +59,17 @@ impl Rebuild {
         if source.done || is_full || out.now.monotonic < source.next_try {
             return None;
         }
-        if source.asked.take().is_some() {
-            (source.window, self.has_failed) = (Window::default(), true);
-        }
-        if !view.is_in_step(node) {
+        self.has_failed |= source.asked.is_some();
+        let address = view.address(node).filter(|_| view.is_in_step(node))?;
+        let is_open = |request: &&mut PageRequest| source.asked == Some(request.question);
+        if let Some(request) = source.request.as_mut().filter(is_open)
+            && request.epoch == view.epoch
+        {
+            source.window = Window::default();
+            source.next_try = request.send(address, out);
             return None;
         }
+        source.asked = None;
         if !self.is_of_gained && source.ask_for_promises(node, view, out) {
             return None;
         }
@@ -96,11 +99,10 @@ impl Rebuild {
     ) {
         let (records, now) = (self.records_of_page(&self.sources[&node]), out.now.monotonic);
         let (Some(source), Some(address)) = (self.sources.get_mut(&node), view.address(node)) else { return };
-        let Some(message) = source.next_question(node, keyspace, before, records as u32, view, out) else {
+        let Some(request) = source.next_question(node, keyspace, before, records as u32, view, out) else {
             return;
         };
-        out.send(address, message);
-        source.next_try = now + ANSWER_TIMEOUT;
+        source.next_try = source.request.insert(request).send(address, out);
         source.asked_at = now;
     }
 
@@ -162,7 +164,7 @@ impl SourceProgress {
         records: u32,
         view: &ClusterView,
         out: &mut Outbox<'_>,
-    ) -> Option<Message> {
+    ) -> Option<PageRequest> {
         let known = self.known.take().filter(|known| known.epoch == view.epoch);
         let leaves = match (self.wanted(node, keyspace, view), known) {
             (None, _) => None,
@@ -180,9 +182,10 @@ impl SourceProgress {
         };
         let (question, from) = (out.question(Component::Rebuild), self.from.clone());
         self.asked = Some(question);
-        Some(match leaves {
+        let message = match leaves {
             Some(leaves) => Message::CopyLeaves { question, keyspace, leaves, from, records },
             None => Message::Page { question, keyspace, from, records, bodies: true, replica: Some(view.me) },
-        })
+        };
+        Some(PageRequest::new(question, view.epoch, keyspace, message))
     }
 }

@@ -37,6 +37,7 @@ mod ending;
 mod gathered;
 mod known;
 mod pace;
+mod page_request;
 mod promises;
 mod share;
 mod storing;
@@ -58,6 +59,7 @@ use crate::window::Window;
 use damage::Damage;
 use gathered::Gathered;
 use known::Known;
+use page_request::PageRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::ops::Range;
@@ -76,6 +78,8 @@ struct SourceProgress {
     /// The storage key at which the next page begins.
     from: Vec<u8>,
     asked: Option<QuestionId>,
+    /// The last request for a page. It is open while `asked` has its number.
+    request: Option<PageRequest>,
     /// Whether it has sent all of the current keyspace.
     is_at_end: bool,
     gathered: Gathered,
@@ -136,8 +140,12 @@ pub(crate) struct Rebuild {
     /// The memory of all records that have arrived.
     received_bytes: u64,
     records: u64,
+    /// The pages and loads that were no repetition.
+    steps: u64,
+    /// Whether the store has refused the last load. Its pages then arrive again.
+    repeats: bool,
     throttle: Throttle,
-    /// Whether any page was refused, lost, or not stored.
+    /// Whether any page was refused, overdue, or not stored.
     has_failed: bool,
     /// Whether an operator accepted the loss of data that cannot be found.
     accepted: bool,
@@ -237,6 +245,17 @@ impl Rebuild {
     /// The number of records stored so far.
     pub(crate) fn records(&self) -> u64 {
         self.records
+    }
+
+    /// A number that grows as long as the copy gets on.
+    pub(crate) fn steps(&self) -> u64 {
+        self.steps
+    }
+
+    /// A source that has yet to send something, if possible one that was asked for it.
+    pub(crate) fn awaited(&self) -> Option<NodeId> {
+        let unread = self.sources.iter().filter(|(_, source)| !source.done);
+        unread.min_by_key(|(_, source)| (source.asked.is_none(), source.is_held_back)).map(|(node, _)| *node)
     }
 
     /// The recent rate, in bytes of keys and values a second.

@@ -61,6 +61,9 @@ impl Rebuild {
         result: Result<Page, Refusal>,
         now: Duration,
     ) {
+        for request in self.sources.values_mut().filter_map(|source| source.request.as_mut()) {
+            request.on_probe_answer(question);
+        }
         let found = self.sources.iter_mut().find(|(_, source)| source.asked == Some(question));
         let Some((&node, source)) = found else { return };
         source.asked = None;
@@ -71,6 +74,7 @@ impl Rebuild {
             return;
         };
         source.next_try = now;
+        self.steps += u64::from(!self.repeats);
         // Records that this source cannot read come from the other replicas.
         source.incomplete |= !ready || !page.is_whole();
         source.was_rebuilding |= !ready;
@@ -150,6 +154,11 @@ impl Rebuild {
         self.has_failed || self.load.began_at.is_some_and(|began| now > began + LONGEST_LOAD)
     }
 
+    /// Whether the store has yet to take a load, or has refused the last one.
+    pub(crate) fn waits_for_store(&self) -> bool {
+        self.repeats || !self.load.tickets.is_empty()
+    }
+
     pub(crate) fn has_copied(&self) -> bool {
         self.load.copied.is_some()
     }
@@ -181,8 +190,10 @@ impl Rebuild {
             return;
         }
         let load = std::mem::take(&mut self.load);
+        self.repeats = !is_durable;
         if is_durable {
             self.records += load.records as u64;
+            self.steps += 1;
         } else {
             self.has_failed = true;
         }

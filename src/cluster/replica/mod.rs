@@ -105,6 +105,11 @@ impl Replica {
         self.pending.len()
     }
 
+    /// The operation that has been in progress longest.
+    pub(crate) fn oldest_pending(&self) -> Option<Ticket> {
+        self.pending.keys().next().copied()
+    }
+
     pub(crate) fn create_version(&mut self, version: NewVersion, out: &mut Outbox<'_>) {
         let NewVersion { question, keyspace, key, change, seen, copy, durability } = version;
         let (kind, wall_millis) = (OperationKind::NewVersion((keyspace, key.clone())), out.write_millis());

@@ -12,6 +12,8 @@ pub struct StoreConfig {
     /// The largest number of siblings of a key. The store refuses a write that would exceed it. A key can
     /// still get more siblings when replicas merge their versions. Default 32.
     pub max_siblings: usize,
+    /// The same for the bytes of their values together. It does not limit a single value. Default 64 MiB.
+    pub max_sibling_bytes: usize,
     /// The number of entries to which a write shortens a record's version vector. Entries that another
     /// replica may need always stay. Default 32.
     pub max_clock_entries: usize,
@@ -53,6 +55,7 @@ impl Default for StoreConfig {
     fn default() -> StoreConfig {
         StoreConfig {
             max_siblings: 32,
+            max_sibling_bytes: esker::MAX_VALUE_LEN,
             max_clock_entries: 32,
             inline_bytes: 256,
             max_clock_lead_millis: 1 << 46,

@@ -397,6 +397,8 @@ pub struct Hint {
     /// What to send, with the bytes of every value: this store's current record, the copy that it keeps as a
     /// fallback for the target, or both joined.
     pub set: SiblingSet,
+    /// That copy alone. Empty if the hint is only a marker.
+    pub copy: SiblingSet,
 }
 
 /// A record in a page.

@@ -172,6 +172,21 @@ impl Store {
         self.records.keyspaces.all().values().map(|replicated| replicated.definition.clone()).collect()
     }
 
+    /// About how many bytes each replicated keyspace takes on the disk, without what is known to be dead.
+    pub fn stored_bytes(&self) -> BTreeMap<KeyspaceId, u64> {
+        let stats = self.engine.db.stats();
+        let bytes_of = |name: &str| {
+            let Some(stats) = stats.keyspaces.iter().find(|keyspace| keyspace.name == name) else { return 0 };
+            let in_tables: u64 = stats.levels.iter().map(|level| level.bytes).sum();
+            in_tables + stats.memtables.iter().map(|(bytes, _)| bytes).sum::<u64>()
+        };
+        let mut stored = BTreeMap::new();
+        for (id, replicated) in self.records.keyspaces.all().iter() {
+            stored.insert(*id, bytes_of(replicated.heads.name()) + bytes_of(replicated.bodies.name()));
+        }
+        stored
+    }
+
     /// Sets engine options by keyspace name. The options apply to existing plain keyspaces, and to replicated
     /// keyspaces, including those that are created later. The engine stores the options. Keyspaces that are
     /// not in `options` do not change.

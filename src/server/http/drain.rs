@@ -2,11 +2,13 @@
 //! the progress, and `DELETE` lets the node stay after all.
 //!
 //! The node stays if keys would have fewer copies than `replicas`, unless the query has
-//! `allow_fewer_copies=true`.
+//! `allow_fewer_copies=true`. It also stays if the others have no room for its data.
 
 use super::call::{Call, Query, Refused, conflict, not_found};
 use super::node_state::{cluster_state, status, until};
+use super::room::lack_of_room;
 use crate::server::Server;
+use esker_cluster::formation::Growth;
 use esker_cluster::store::is_internal;
 use esker_cluster::{ClusterState, Event, Node, NodeId, NodeStatus};
 use serde_json::{Value, json};
@@ -24,8 +26,8 @@ pub(super) async fn drain(Call { server, is_post, query, .. }: Call) -> Result<V
     }
     must_stay(&server, &state, id).map_or(Ok(()), |why| Err(conflict(why)))?;
     let is_leaving = status.draining || state.leaving() == Some(id);
-    if let Some(why) = too_few_copies(&state, id, &query)
-        && !is_leaving
+    if !is_leaving
+        && let Some(why) = too_few_copies(&state, id, &query).or_else(|| no_room(&server, &status, &state))
     {
         return Err(conflict(why));
     }
@@ -82,6 +84,11 @@ pub(super) fn too_few_copies(state: &ClusterState, id: NodeId, query: &Query) ->
             state.replicas, keyspace.name
         )
     })
+}
+
+/// The error message if the other members lack the disk space for the data of this node.
+pub(super) fn no_room(server: &Server, status: &NodeStatus, state: &ClusterState) -> Option<String> {
+    lack_of_room(server, status, state, Growth::Leave(status.id, &status.down_members()))
 }
 
 /// Returns the name of a plain keyspace that has pairs, if any. No other node has a copy of such pairs.

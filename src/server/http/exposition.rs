@@ -2,10 +2,10 @@
 //! fixed, so no metrics library is used.
 
 use super::call::{Call, Refused};
-use super::machine::{self, FileSystem};
 use super::permission::check_viewer;
 use super::port::Reply;
 use crate::health::{Health, severity_name};
+use crate::machine::{self, FileSystem};
 use crate::node::TrafficCounts;
 use crate::server::{Server, why_no_writes};
 use esker_cluster::membership::Liveness;

@@ -3,8 +3,10 @@
 
 use super::call::{Call, Query, Refused, bad_request, conflict, not_found};
 use super::node_state::{cluster_state, status, until};
+use super::room::lack_of_room;
 use crate::config::{parse_conflicts, show_conflicts};
 use esker_cluster::causality::ConflictMode;
+use esker_cluster::formation::Growth;
 use esker_cluster::membership::Liveness;
 use esker_cluster::ring::MAX_REPLICAS;
 use esker_cluster::store::KeyspaceDefinition;
@@ -64,6 +66,11 @@ pub(super) async fn keyspace(Call { server, is_post, query, .. }: Call) -> Resul
         let why =
             format!("the cluster has no replicated keyspace `{}`; it has {}", wanted.name, names.join(", "));
         return Err(not_found(why));
+    }
+    if let Some(replicas) = wanted.replicas.filter(|_| is_post) {
+        let growth = Growth::Copies(&wanted.name, replicas);
+        lack_of_room(&server, &status(&server).await?, &known, growth)
+            .map_or(Ok(()), |why| Err(conflict(why)))?;
     }
     let has_begun = |_: &NodeStatus| {
         let has_begun = server.node.cluster_state().is_some_and(|state| wanted.has_begun(&state));

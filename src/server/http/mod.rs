@@ -13,7 +13,6 @@ mod forget;
 mod idle_timeout;
 mod key;
 mod keyspace;
-mod machine;
 mod node_state;
 mod opening;
 mod operator;
@@ -23,6 +22,7 @@ mod port;
 mod recent;
 mod repair;
 mod restore;
+mod room;
 mod routes;
 mod status;
 

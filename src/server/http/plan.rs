@@ -4,7 +4,7 @@
 //! - `?change=join`: a new node joins. `&weight=N`, `&zone=NAME` and `&dc=NAME` are its options.
 
 use super::call::{Call, Query, Refused, bad_request, conflict, unavailable};
-use super::drain::{must_stay, too_few_copies};
+use super::drain::{must_stay, no_room, too_few_copies};
 use super::node_state::{cluster_state, member, status};
 use super::operator::is_needed;
 use crate::config::Config;
@@ -25,9 +25,7 @@ pub(super) async fn plan(Call { server, query, .. }: Call) -> Result<Value, Refu
     let sizes = HTTP_THREADS.run(|| partition_sizes(&state, status.id, server.node.store())).await;
     let sizes = sizes.map_err(unavailable)?;
     let no_place = "the ring has no place for such a node: give it a shorter `zone` and `dc`";
-    let down =
-        status.members.iter().filter(|member| member.liveness == Liveness::Down).map(|member| member.id);
-    match (Plan::without(&state, &proposal, &sizes, &down.collect()), status.may_change_members()) {
+    match (Plan::without(&state, &proposal, &sizes, &status.down_members()), status.may_change_members()) {
         (Some(plan), _) => {
             let mut document = document(&plan, &status);
             if matches!(proposal, Proposal::Join { .. }) && state.members.len() == 1 {
@@ -95,6 +93,7 @@ fn obstacle(
                 .or_else(is_leaving)
                 .or_else(|| up.may_change_members().err())
                 .or_else(|| too_few_copies(state, *node, query))
+                .or_else(|| no_room(server, status, state))
         }
         Proposal::Join { .. } => up.may_change_members().err(),
         Proposal::Replace(node) => {

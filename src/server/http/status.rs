@@ -2,8 +2,8 @@
 
 use super::call::{Call, Refused};
 use super::exposition::{Count, LIVENESS, coordinator, traffic};
-use super::machine::file_system;
 use crate::health::{Health, severity_name};
+use crate::machine::file_system;
 use crate::server::{Server, why_no_writes};
 use esker_cluster::{MemberStatus, NodeId, NodeStatus, Problem};
 use serde_json::{Value, json};

@@ -1184,6 +1184,10 @@ pub struct Note {
     pub announced: u64,
     #[prost(uint64, tag = "55")]
     pub vote_millis: u64,
+    #[prost(uint64, tag = "60")]
+    pub steps: u64,
+    #[prost(uint64, optional, tag = "61")]
+    pub room_bytes: ::core::option::Option<u64>,
 }
 /// Periods have 2^18 ms by default, and are counted from 1970. `settling/mod.rs` explains them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -32,7 +32,7 @@ fn check_info(info: &MemberInfo) -> Unpacked<()> {
 
 message!(Note, proto::Note, {
     empty, periods, leaves, drained, compared, vote, copying, copy_rate, awaits_loss, keyspaces_decided,
-    delays_clients, vote_millis, announced
+    delays_clients, vote_millis, announced, steps, room_bytes
 });
 enumeration!(Vote, proto::Voter, [Lost, Promised, Follows]);
 message!(PeriodReport, proto::PeriodReport, { prepared, verified, settled });

@@ -536,6 +536,8 @@ impl Maker {
             delays_clients: self.yes(),
             vote_millis: self.number(),
             announced: self.number(),
+            steps: self.number(),
+            room_bytes: Some(self.number()).filter(|bytes| bytes % 2 == 0),
         }
     }
 

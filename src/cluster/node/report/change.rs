@@ -1,6 +1,7 @@
 //! Describes the change of the cluster that is under way, and what it waits for.
 
 use super::view::NodeView;
+use crate::formation::spared;
 use crate::id::NodeId;
 
 /// Describes the change that is under way, and names the member that it waits for.
@@ -24,11 +25,15 @@ pub(super) fn awaited(seen: &NodeView<'_>) -> Option<(NodeId, &'static str)> {
         }
     };
     let is_shared = view.is_moving() || view.copied_change().is_some();
+    let needs_writes = |node| match seen.cluster.state() {
+        Some(state) if state.has_running_change() => !spared(state).contains(&node),
+        _ => view.retires && node != view.me,
+    };
     let reasons: [(&str, &dyn Fn(NodeId) -> bool); 6] = [
         ("is down or cannot be reached", &|node| !view.is_reachable(node)),
         ("does not know the state of the cluster yet", &|node| node != view.me && !view.is_in_step(node)),
         ("has not got all its data yet", &|node| !view.is_readable(node) && view.joining != Some(node)),
-        ("takes no writes", &|node| !view.is_writable(node)),
+        ("takes no writes", &|node| !view.is_writable(node) && needs_writes(node)),
         ("has not been heard by this node", &|node| node != view.me && membership.note(node).is_none()),
         ("has not done its part yet", &|node| is_shared && !has_done_its_part(node)),
     ];

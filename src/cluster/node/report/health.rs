@@ -141,6 +141,7 @@ mod tests {
             hints_kept: 0,
             skew_millis: None,
             copying: None,
+            room_bytes: None,
         }
     }
 

@@ -4,6 +4,7 @@
 mod change;
 mod health;
 mod problems;
+mod stalls;
 mod status;
 mod view;
 

@@ -1,6 +1,7 @@
 //! [`Problem`]: something that makes requests fail, puts data at risk, or needs an operator.
 
 use super::change::{awaited, ring_change};
+use super::stalls::stall_text;
 use super::view::NodeView;
 use crate::cluster_view::KeyReplicas;
 use crate::id::NodeId;
@@ -8,6 +9,7 @@ use crate::membership::Note;
 use crate::node::address::mismatch_reason;
 use crate::node::cluster::Cluster;
 use crate::node::forget::cost_of_forgetting;
+use crate::node::stalls::Work;
 use crate::rebuild::Obstacle;
 use crate::request::Level;
 use crate::state::ClusterState;
@@ -97,9 +99,12 @@ pub(in crate::node) fn problems(seen: &NodeView<'_>, level: Level) -> Vec<Proble
         problems.extend(down_members(seen, state, state.joining().into_iter()));
         problems.extend(slow_members(seen));
         problems.extend(losses(seen));
-        problems.extend(waiting_change(seen));
+        problems.extend(paused_keyspace(seen));
         problems.extend(few_copies(seen, state, level));
         problems.extend(ignored_options(seen, state));
+    }
+    if seen.sender.stopped.is_none() {
+        problems.extend(stalls(seen));
     }
     problems
 }
@@ -270,16 +275,20 @@ fn losses(seen: &NodeView<'_>) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// Reports a change that pauses a keyspace, or cannot go on.
-fn waiting_change(seen: &NodeView<'_>) -> Option<Problem> {
+/// Reports a change that pauses a keyspace.
+fn paused_keyspace(seen: &NodeView<'_>) -> Option<Problem> {
+    seen.view.resize.filter(|resize| resize.is_pause())?;
     let is_stuck = awaited(seen).is_some_and(|(node, _)| !seen.view.is_reachable(node));
-    let (kind, severity) = match (seen.view.resize.is_some_and(|resize| resize.is_pause()), is_stuck) {
-        (true, true) => ("keyspace_paused", Severity::NotReady),
-        (true, false) => ("keyspace_paused", Severity::UnsafeToStop),
-        (false, true) => ("change_waits", Severity::UnsafeToStop),
-        (false, false) => return None,
-    };
-    Some(Problem::new(kind, severity, ring_change(seen)?))
+    let severity = if is_stuck { Severity::NotReady } else { Severity::UnsafeToStop };
+    Some(Problem::new("keyspace_paused", severity, ring_change(seen)?))
+}
+
+/// Reports all work that makes no progress.
+fn stalls(seen: &NodeView<'_>) -> impl Iterator<Item = Problem> {
+    seen.stalls.stalled().map(|(work, time)| {
+        let kind = if work == Work::Change { "change_waits" } else { "stalled" };
+        Problem::new(kind, Severity::UnsafeToStop, stall_text(seen, work, time))
+    })
 }
 
 /// Reports what a whole cluster cannot tolerate, because of where its copies are.

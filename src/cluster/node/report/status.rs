@@ -13,7 +13,7 @@ use crate::replica::CopiedCounters;
 use crate::request::Level;
 use crate::state::{ClusterState, MemberRecord};
 use crate::tree::CollectTree;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The state of a member, as one node sees it.
@@ -49,6 +49,8 @@ pub struct MemberStatus {
     pub skew_millis: Option<i64>,
     /// The member's progress, if it copies data from others.
     pub copying: Option<CopyProgress>,
+    /// How many more bytes of data its disk can take. `None` if unknown.
+    pub room_bytes: Option<u64>,
 }
 
 /// How long new hints may still appear after a member has come or gone.
@@ -134,6 +136,12 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// The members that are down.
+    pub fn down_members(&self) -> BTreeSet<NodeId> {
+        let down = self.members.iter().filter(|member| member.liveness == Liveness::Down);
+        down.map(|member| member.id).collect_tree()
+    }
+
     /// Describes the ring change that is under way, with the progress of the slowest member.
     pub fn progress(&self) -> Option<String> {
         let change = self.ring_change.as_ref()?;
@@ -221,6 +229,11 @@ fn member_statuses(seen: &NodeView<'_>) -> Vec<MemberStatus> {
             hints_for_it: hints.get(&member.id).copied().unwrap_or(0),
             hints_kept: info.map_or(0, |info| info.status.hints_waiting),
             skew_millis: membership.and_then(|membership| membership.skew_ms(member.id)),
+            room_bytes: if is_me {
+                seen.cluster.peers.room_bytes
+            } else {
+                seen.cluster.peers.note(member.id).and_then(|note| note.room_bytes)
+            },
             copying: if is_me {
                 seen.data.copying.progress
             } else {

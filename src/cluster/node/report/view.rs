@@ -4,6 +4,7 @@ use crate::cluster_view::ClusterView;
 use crate::node::cluster::Cluster;
 use crate::node::data::Data;
 use crate::node::departure::Departure;
+use crate::node::stalls::Stalls;
 use crate::node::strangers::Strangers;
 use crate::outbox::Sender;
 use std::time::Duration;
@@ -17,6 +18,7 @@ pub(in crate::node) struct NodeView<'a> {
     pub(in crate::node) departure: &'a Departure,
     pub(in crate::node) strangers: &'a Strangers,
     pub(in crate::node) sender: &'a Sender,
+    pub(in crate::node) stalls: &'a Stalls,
     /// Whether the node is ready for the next step of the current ring change.
     pub(in crate::node) has_done_its_part: bool,
     /// The deadline for verifying the node's identity after its start.

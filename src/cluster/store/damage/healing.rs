@@ -50,7 +50,7 @@ pub(crate) fn heal(
         drop(stripe);
         return joined(false, records.engine.barrier(Durability::Synced)?);
     }
-    joined(true, records.write(&replicated, &mut stripe, &before, &set, no_stall(Durability::Synced))?)
+    joined(true, records.write_joined(&replicated, &mut stripe, &before, &set, no_stall(Durability::Synced))?)
 }
 
 fn is_newer(replicated: &ReplicatedKeyspace, storage_key: &[u8]) -> bool {

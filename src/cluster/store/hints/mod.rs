@@ -159,7 +159,7 @@ impl Hints {
         let set = &mut stored.hint.copy;
         let known = Context::from(set.clock().clone());
         let seen = seen.unwrap_or(&known);
-        self.records.check_siblings(set, seen, mode)?;
+        self.records.check_siblings(set, seen, &change, mode)?;
         // The counter is above all known ones, so the dot is new under every actor.
         let floor = known.clock().max_counter().max(seen.clock().max_counter());
         let Dot { actor: store, counter } =
@@ -223,10 +223,11 @@ impl Hints {
                 continue;
             };
             let (key, stamp) = (HintKey { target, keyspace, key: user_key }, hint.stamp);
+            let copy = hint.copy.clone();
             match self.set_to_send(&key, hint) {
                 Ok(set) => {
                     bytes += record::loaded_bytes(&set);
-                    listed.push(Hint { key, stamp, set });
+                    listed.push(Hint { key, stamp, set, copy });
                 }
                 Err(StoreFailure::Unreadable(_)) => unreadable.push(key),
                 Err(_) => {}

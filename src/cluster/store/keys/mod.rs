@@ -89,7 +89,7 @@ impl Records {
                 (0, read.clone().with_purpose(Purpose::Update))
             }
             Some(seen) if seen.purpose() != Purpose::Overwrite => {
-                self.check_siblings(&set, seen, mode)?;
+                self.check_siblings(&set, seen, &change, mode)?;
                 // In last-write-wins mode the new version is the latest, so no other sibling stays.
                 let stays = |old: &&Sibling| mode == ConflictMode::Causal && !seen.covers(old.dot);
                 let rest = set.siblings().iter().filter(stays).cloned().collect();
@@ -158,17 +158,26 @@ impl Records {
     }
 
     /// Checks a write with the context `seen` in causal mode. Fails if the write would leave too many
-    /// siblings. Also fails if `seen` has an exception (a write that the client has not seen) that this store
-    /// does not know.
-    pub(crate) fn check_siblings(&self, set: &SiblingSet, seen: &Context, mode: ConflictMode) -> Result<()> {
+    /// siblings, or too many bytes in them. Also fails if `seen` has an exception (a write that the client has
+    /// not seen) that this store does not know.
+    pub(crate) fn check_siblings(
+        &self,
+        set: &SiblingSet,
+        seen: &Context,
+        change: &Change,
+        mode: ConflictMode,
+    ) -> Result<()> {
         if let Some(missing) = set.unknown_to(seen)
             && mode == ConflictMode::Causal
         {
             return Err(StoreFailure::BehindContext { missing });
         }
-        let staying = set.siblings().iter().filter(|old| !seen.covers(old.dot)).count();
-        if mode == ConflictMode::Causal && staying >= self.engine.config.max_siblings {
-            return Err(StoreFailure::TooManySiblings { siblings: staying });
+        let staying = || set.siblings().iter().filter(|old| !seen.covers(old.dot));
+        let (siblings, bytes) = (staying().count(), staying().map(Sibling::value_len).sum::<usize>());
+        let config = &self.engine.config;
+        let is_too_long = bytes > 0 && bytes + change.value_len() > config.max_sibling_bytes;
+        if mode == ConflictMode::Causal && (siblings >= config.max_siblings || is_too_long) {
+            return Err(StoreFailure::TooManySiblings { siblings });
         }
         Ok(())
     }
@@ -192,7 +201,7 @@ impl Records {
             let commit = self.engine.barrier(durability)?;
             return Ok((StoreOutcome::Joined { changed: false, unseen }, Some(commit)));
         };
-        let commit = self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?;
+        let commit = self.write_joined(&replicated, &mut stripe, &before, &set, deferred(durability))?;
         Ok((StoreOutcome::Joined { changed: true, unseen }, Some(commit)))
     }
 
@@ -229,6 +238,28 @@ impl Records {
         let commit = stripe.batch.submit(&self.engine, replicated, options);
         stripe.batch.shrink();
         commit
+    }
+
+    /// Like [`write`](Self::write), for what other replicas have taken already. That cannot be refused for its
+    /// size: siblings add up, and other stores may have more memory. What is too large for the log becomes
+    /// tables.
+    pub(crate) fn write_joined(
+        &self,
+        replicated: &ReplicatedKeyspace,
+        stripe: &mut Stripe,
+        before: &PreviousRecord,
+        set: &SiblingSet,
+        options: WriteOptions,
+    ) -> Result<Commit> {
+        match self.write(replicated, stripe, before, set, options) {
+            Err(StoreFailure::TooLong(_)) => {
+                let (mut batch, mut ingested) = (RecordBatch::new(&self.engine.config), Ok(()));
+                batch.put(replicated, &stripe.storage_key, before, set);
+                (self.engine.config.wait)(&mut || ingested = batch.ingest(&self.engine, replicated, || {}));
+                ingested.and_then(|()| self.engine.barrier(Durability::Synced))
+            }
+            written => written,
+        }
     }
 
     /// Removes a record and its separate values. Keyspaces with several replicas keep a tombstone instead, so

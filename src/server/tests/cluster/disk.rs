@@ -1,10 +1,11 @@
 //! Tests of a node whose disk is full.
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, esker_cluster, printed};
 use super::connection::Answer;
+use super::growing::{drain_at, dry_run};
 use super::history::History;
 use super::load::Load;
-use super::process::Settings;
+use super::process::{Process, Settings};
 use esker::random::Random;
 use esker_test_depth::skip;
 use std::fs::File;
@@ -19,9 +20,10 @@ struct Small(PathBuf);
 
 impl Small {
     /// Mounts a tmpfs at `at`. Returns `None` if this user cannot mount file systems.
-    fn mount(at: &Path) -> Option<Small> {
+    fn mount(at: &Path, megabytes: u32) -> Option<Small> {
         std::fs::create_dir_all(at).unwrap();
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=96m", "tmpfs"]).arg(at).output();
+        let size = format!("size={megabytes}m");
+        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(at).output();
         mounted.ok()?.status.success().then(|| Small(at.to_owned()))
     }
 
@@ -44,7 +46,7 @@ impl Drop for Small {
 #[test]
 fn the_disk_of_one_node_is_full() {
     let mount = tempfile::tempdir().unwrap();
-    let Some(small) = Small::mount(mount.path()) else {
+    let Some(small) = Small::mount(mount.path(), 96) else {
         return skip("this user cannot mount a small file system");
     };
     let mut cluster = Cluster::start_at(3, |scratch, number| {
@@ -79,4 +81,40 @@ fn the_disk_of_one_node_is_full() {
     cluster.heal();
     history.check(&cluster);
     drop(cluster);
+}
+
+#[test]
+fn a_full_node_is_given_no_partitions_and_can_be_drained() {
+    let mount = tempfile::tempdir().unwrap();
+    let Some(small) = Small::mount(mount.path(), 8) else {
+        return skip("this user cannot mount a small file system");
+    };
+    let mut cluster = Cluster::start_at(4, |scratch, number| {
+        let data = if number == 3 { small.0.join("node3") } else { scratch.join(format!("node{number}")) };
+        Settings { flags: vec!["--memory-budget=16MiB".to_owned()], ..Settings::new(data) }
+    });
+    let (mut client, mut random) = (cluster.nodes[0].connect().unwrap(), Random::new(1));
+    // Three quarters of this are for the small disk, which is twice what it holds.
+    let mut written = Vec::new();
+    for key in (0..400).map(|number| format!("key{number}")) {
+        let value = random.bytes(50_000);
+        if client.ask(&[b"SET", key.as_bytes(), &value]).unwrap().text() == "OK" {
+            written.push(key);
+        }
+    }
+    assert!(written.len() > 300 && cluster.nodes[3].log().contains("no writes are taken here"));
+
+    let full = format!("at {} would get about", cluster.nodes[3].settings.addresses.peer);
+    let is_refused = |node: &Process| printed(&dry_run(node, &["drain"])).contains(&full);
+    cluster.nodes[1].until("know that its data does not fit", is_refused);
+    let http = cluster.nodes[1].settings.addresses.http;
+    for refused in [drain_at(http), esker_cluster(http, &["keyspace", "default", "--replicas", "4"])] {
+        assert!(!refused.status.success() && printed(&refused).contains(&full), "{}", printed(&refused));
+    }
+
+    let drained = drain_at(cluster.nodes[3].settings.addresses.http);
+    assert!(drained.status.success(), "{}", printed(&drained));
+    for key in written {
+        assert_eq!(client.ask(&[b"STRLEN", key.as_bytes()]).unwrap().text(), "50000", "{key}");
+    }
 }

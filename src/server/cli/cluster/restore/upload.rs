@@ -28,7 +28,6 @@ pub(super) struct Upload {
     remote: Remote,
     /// Whether an interrupted restore may have written some of the pairs.
     continues: bool,
-    max_siblings: usize,
     /// The number of values that were left out because they exceed a fixed limit.
     pub(super) left_out: usize,
 }
@@ -41,7 +40,7 @@ impl Upload {
         if continues {
             say("note: this continues an interrupted restore");
         }
-        Ok(Upload { remote, continues, max_siblings: StoreConfig::default().max_siblings, left_out: 0 })
+        Ok(Upload { remote, continues, left_out: 0 })
     }
 
     /// Creates a keyspace with the conflict mode from the backup. Prints a note if the node does not serve
@@ -85,17 +84,16 @@ impl Upload {
         }
     }
 
-    /// Removes and reports the values of `pair` that exceed a fixed limit (key length or number of siblings),
+    /// Removes and reports the values of `pair` that exceed a fixed limit (key length, number or size of siblings),
     /// so that they do not stop the restore of the other keys. Returns `None` if no value is left.
     fn within_limits(&mut self, keyspace: &str, mut pair: Pair) -> Option<Pair> {
-        let (excess, what) = match pair.values.len() {
-            all if pair.key.len() > MAX_USER_KEY_LEN => {
-                (all, "is too long for a replicated keyspace, and is left out")
-            }
-            all if all > self.max_siblings => {
-                (all - self.max_siblings, "has too many siblings: the oldest are left out")
-            }
-            _ => return Some(pair),
+        let (all, taken) = (pair.values.len(), siblings_taken(&pair));
+        let (excess, what) = if pair.key.len() > MAX_USER_KEY_LEN {
+            (all, "is too long for a replicated keyspace, and is left out")
+        } else if taken < all {
+            (all - taken, "has too many siblings: the oldest are left out")
+        } else {
+            return Some(pair);
         };
         say(&format!("the key `{}` of `{keyspace}` {what}", shown(&pair.key)));
         self.left_out += excess;
@@ -116,4 +114,14 @@ impl Upload {
             std::thread::sleep(PAUSE);
         }
     }
+}
+
+/// How many of the newest values of `pair` a key can have together.
+fn siblings_taken(pair: &Pair) -> usize {
+    let StoreConfig { max_siblings, max_sibling_bytes, .. } = StoreConfig::default();
+    let sums = pair.values.iter().rev().take(max_siblings).scan(0, |sum, value| {
+        *sum += value.bytes.len();
+        Some(*sum)
+    });
+    sums.take_while(|sum| *sum <= max_sibling_bytes).count()
 }

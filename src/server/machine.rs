@@ -5,16 +5,16 @@ use std::path::Path;
 
 /// A file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FileSystem {
+pub(crate) struct FileSystem {
     /// Its size in bytes.
-    pub(super) size: u64,
+    pub(crate) size: u64,
     /// The bytes that the process can still write.
-    pub(super) free: u64,
+    pub(crate) free: u64,
 }
 
 /// The file system of a path. `None` if the path does not exist.
 #[cfg(unix)]
-pub(super) fn file_system(path: &Path) -> Option<FileSystem> {
+pub(crate) fn file_system(path: &Path) -> Option<FileSystem> {
     let found = rustix::fs::statvfs(path).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
     Some(FileSystem { size: bytes(found.f_blocks), free: bytes(found.f_bavail) })
@@ -22,27 +22,27 @@ pub(super) fn file_system(path: &Path) -> Option<FileSystem> {
 
 /// The file system of a path. `None` if the path does not exist.
 #[cfg(windows)]
-pub(super) fn file_system(path: &Path) -> Option<FileSystem> {
+pub(crate) fn file_system(path: &Path) -> Option<FileSystem> {
     let found = fs4::statvfs(path.canonicalize().ok()?).ok()?;
     Some(FileSystem { size: found.total_space(), free: found.available_space() })
 }
 
 /// The processor time that all threads of this process have used, in seconds.
 #[cfg(unix)]
-pub(super) fn processor_seconds() -> f64 {
+pub(crate) fn processor_seconds() -> f64 {
     let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     used.tv_sec as f64 + used.tv_nsec as f64 / 1e9
 }
 
 /// The processor time that all threads of this process have used, in seconds.
 #[cfg(windows)]
-pub(super) fn processor_seconds() -> f64 {
+pub(crate) fn processor_seconds() -> f64 {
     cpu_time::ProcessTime::try_now().map_or(f64::NAN, |used| used.as_duration().as_secs_f64())
 }
 
 /// How many processors the process may use: those of the machine, or fewer under the limit of its control
 /// group. A CPU request of Kubernetes is no limit.
-pub(super) fn processors() -> usize {
+pub(crate) fn processors() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
