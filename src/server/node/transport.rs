@@ -1,9 +1,10 @@
 //! [`Transport`]: the outgoing connections to other nodes, with one task per address.
 //!
 //! The node never waits for another node. It appends messages to the queue of their address, and the task of
-//! that address writes them to a stream. Each queue has a limit in bytes. Messages that do not fit are
-//! dropped and counted, as if the network had lost them. Batches of events wait in the same queue, under a
-//! limit of their own, and are not counted: their receiver notices a loss.
+//! that address writes them to a stream. Each queue has a limit in bytes. Messages that find it full
+//! are dropped and counted, as if the network had lost them. None is dropped for its own size: a long one is
+//! sent in parts. Batches of events wait in the same queue, under a limit of their own, and are not counted:
+//! their receiver notices a loss.
 //!
 //! ```text
 //!   idle ──something to send──► connecting ──► connected: PeerFound
@@ -38,14 +39,15 @@ use tonic::codegen::tokio_stream::Stream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
 
-/// The most bytes in the queue of one address. An empty queue also takes a longer message.
+/// The queue of one address is full with this many bytes.
 const QUEUE_BYTES: usize = 64 << 20;
 /// The same for batches of events. It is lower, because they delay the messages behind them.
 const EVENT_BYTES: usize = 32 << 20;
 /// About how many bytes are written to a stream at once.
 const COALESCE_BYTES: usize = 256 << 10;
-/// The size limit of a message between nodes. At practical value sizes, one message can hold all siblings
-/// (concurrent values) of a key.
+/// A longer message is sent in parts of this size.
+const PART_BYTES: usize = 4 << 20;
+/// The size limit of a batch of events, and so of what is written to a stream at once.
 pub(crate) const FRAME_MAX: usize = 96 << 20;
 
 /// Why this node and one of an earlier release do not talk.
@@ -70,6 +72,9 @@ const CONNECT: Duration = Duration::from_secs(1);
 /// because the machine may be busy, and losing a connection is worse than noticing late.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(5);
+/// On a slow link, a ping waits behind what the system has buffered of a long message, and so would break each
+/// connection that carries it. So the timeout doubles, up to this, while the node takes new connections.
+const LONGEST_PATIENCE: Duration = Duration::from_secs(320);
 /// How long a stopping node waits for its last messages to be sent.
 const FLUSH_WAIT: Duration = Duration::from_millis(300);
 const STREAM_WINDOW: u32 = 4 << 20;
@@ -118,16 +123,9 @@ impl Transport {
     /// Adds a message to the batch of its address.
     pub(super) fn send(&mut self, to: &Address, envelope: &Envelope) {
         self.open(to);
-        let (shared, Some(peer)) = (&self.shared, self.peers.get_mut(to)) else { return };
-        let start = peer.bytes.len();
+        let Some(peer) = self.peers.get_mut(to) else { return };
         encode(envelope, &mut peer.bytes);
-        if peer.bytes.len() - start > FRAME_MAX {
-            tracing::warn!("a message of {} bytes to {to} is too long to be sent", peer.bytes.len() - start);
-            peer.bytes.truncate(start);
-            count(&shared.traffic.frames_dropped, 1);
-        } else {
-            peer.ends.push(peer.bytes.len());
-        }
+        peer.ends.push(peer.bytes.len());
     }
 
     /// Notes that a message arrived from the node at this address, so the node is reachable. This ends the
@@ -199,7 +197,7 @@ impl Queue {
         for &end in ends {
             let frame = batch.slice(start..end);
             start = end;
-            if waiting.bytes > 0 && waiting.bytes + frame.len() > QUEUE_BYTES {
+            if waiting.bytes >= QUEUE_BYTES {
                 dropped += 1;
             } else {
                 waiting.bytes += frame.len();
@@ -264,8 +262,22 @@ struct FrameStream {
     /// Holds the messages back until the other node has proved itself. If its sender is dropped instead, the
     /// stream ends without any.
     gate: Option<oneshot::Receiver<()>>,
+    /// What is left of a message that is being sent in parts.
+    rest: Bytes,
     queue: Arc<Queue>,
     shared: Arc<Shared>,
+}
+
+impl FrameStream {
+    fn next_part(&mut self) -> Frames {
+        let part = self.rest.split_to(self.rest.len().min(PART_BYTES));
+        count(&self.shared.traffic.bytes_out, part.len());
+        if !self.rest.is_empty() {
+            return Frames { part, ..Frames::default() };
+        }
+        count(&self.shared.traffic.frames_out, 1);
+        Frames { frames: vec![part], ..Frames::default() }
+    }
 }
 
 impl Stream for FrameStream {
@@ -278,7 +290,17 @@ impl Stream for FrameStream {
             }
             self.gate = None;
         }
+        if !self.rest.is_empty() {
+            return Poll::Ready(Some(self.next_part()));
+        }
         let mut waiting = self.queue.waiting();
+        let is_long = |(frame, is_events): &mut (Bytes, bool)| !*is_events && frame.len() > PART_BYTES;
+        if let Some((frame, _)) = waiting.frames.pop_front_if(is_long) {
+            waiting.bytes -= frame.len();
+            drop(waiting);
+            self.rest = frame;
+            return Poll::Ready(Some(self.next_part()));
+        }
         if waiting.frames.is_empty() {
             if waiting.closed {
                 return Poll::Ready(None);
@@ -302,7 +324,7 @@ impl Stream for FrameStream {
         drop(waiting);
         count(&self.shared.traffic.frames_out, frames.len());
         count(&self.shared.traffic.bytes_out, bytes);
-        Poll::Ready(Some(Frames { frames, events }))
+        Poll::Ready(Some(Frames { frames, events, part: Bytes::new() }))
     }
 }
 
@@ -316,6 +338,7 @@ struct Peer {
 impl Peer {
     async fn run(self) {
         let (mut failures, mut used) = (0u32, Instant::now());
+        let mut patience = KEEP_ALIVE_PATIENCE;
         loop {
             if self.pause(failures).await {
                 used = Instant::now();
@@ -326,7 +349,9 @@ impl Peer {
             if self.queue.is_over() {
                 return;
             }
-            let lasted = self.connection().await;
+            let lasted = self.connection(patience).await;
+            patience =
+                if lasted >= patience { LONGEST_PATIENCE.min(2 * patience) } else { KEEP_ALIVE_PATIENCE };
             if self.queue.is_over() {
                 return;
             }
@@ -375,9 +400,9 @@ impl Peer {
     }
 
     /// Connects, and sends until the connection ends. Returns how long it lasted.
-    async fn connection(&self) -> Duration {
+    async fn connection(&self, patience: Duration) -> Duration {
         let address = &self.address;
-        let mut answer = match self.open_stream().await {
+        let mut answer = match self.open_stream(patience).await {
             Ok(answer) => answer,
             Err(status) => {
                 self.note_failure(&status);
@@ -399,8 +424,8 @@ impl Peer {
     }
 
     /// Connects, does the handshake, and begins to send. Returns the response, which ends with the stream.
-    async fn open_stream(&self) -> Result<Streaming<Empty>, Status> {
-        let connected = connect(&self.address, self.shared.tls.as_ref()).await;
+    async fn open_stream(&self, patience: Duration) -> Result<Streaming<Empty>, Status> {
+        let connected = connect(&self.address, self.shared.tls.as_ref(), patience).await;
         let mut client = PeerClient::new(connected.map_err(|error| Status::unavailable(cause(&error)))?);
         let theirs = client.greet(Empty {}).await?.into_inner().challenge;
         let mine = new_challenge().ok_or_else(|| Status::unavailable("the system gives no random bytes"))?;
@@ -409,6 +434,7 @@ impl Peer {
         let (opener, gate) = oneshot::channel();
         let mut request = Request::new(FrameStream {
             gate: Some(gate),
+            rest: Bytes::new(),
             queue: self.queue.clone(),
             shared: self.shared.clone(),
         });
@@ -447,12 +473,16 @@ async fn is_open(addresses: &[SocketAddr]) -> bool {
     matches!(timeout(FOUND_AFTER / 2, TcpStream::connect(addresses)).await, Ok(Ok(_)))
 }
 
-async fn connect(address: &str, tls: Option<&Arc<Tls>>) -> Result<Channel, tonic::transport::Error> {
+async fn connect(
+    address: &str,
+    tls: Option<&Arc<Tls>>,
+    patience: Duration,
+) -> Result<Channel, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .tcp_nodelay(true)
         .connect_timeout(CONNECT)
         .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE_PATIENCE)
+        .keep_alive_timeout(patience)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);

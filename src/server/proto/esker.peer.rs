@@ -17,6 +17,9 @@ pub struct Frames {
     /// Each is an EventBatch.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub events: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// A part of a long Envelope, which has no limit. Its parts come one after another, and the next of `frames` is the last.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub part: ::prost::bytes::Bytes,
 }
 /// What a node sends to all others, for their subscribers, near caches and waiting clients. A heartbeat has only the header.
 #[derive(Clone, PartialEq, ::prost::Message)]

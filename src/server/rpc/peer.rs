@@ -86,6 +86,7 @@ async fn serve(node: &NodeHandle, from: SocketAddr, stream: Streaming<Frames>) -
 }
 
 async fn take(node: &NodeHandle, mut stream: Streaming<Frames>) -> Result<(), Status> {
+    let mut parts = Vec::new();
     loop {
         let message = stream.message().await.map_err(|status| match status.code() {
             // The bytes are not a gRPC message, or the message is too long.
@@ -95,7 +96,12 @@ async fn take(node: &NodeHandle, mut stream: Streaming<Frames>) -> Result<(), St
             }
             _ => status,
         })?;
-        let Some(Frames { frames, events }) = message else { return Ok(()) };
+        let Some(Frames { mut frames, events, part }) = message else { return Ok(()) };
+        parts.extend_from_slice(&part);
+        if let Some(last) = frames.first_mut().filter(|_| !parts.is_empty()) {
+            parts.extend_from_slice(last);
+            *last = std::mem::take(&mut parts).into();
+        }
         node.receive(frames).await.map_err(|fault| match fault {
             FrameFault::Damaged => Status::invalid_argument(fault.to_string()),
             FrameFault::Stopped => Status::unavailable(fault.to_string()),

@@ -1,10 +1,11 @@
 //! A node joins a cluster whose stores are many times their memory budgets, while clients write and read.
+//! Another one joins a cluster with a key that is as large as a key can get.
 //!
 //! With `ESKER_CLUSTER_FULL`, each of the three nodes has 4 GB in a budget of 256 MiB. That takes 25 GB of
 //! disk.
 
 use super::cluster::Cluster;
-use super::connection::request;
+use super::connection::{Answer, request};
 use super::growing::{joins, wait_until_grown};
 use super::is_full;
 use super::process::{PATIENCE, Process};
@@ -99,4 +100,55 @@ fn a_fourth_node_joins_large_stores_and_no_request_fails() {
     }
     cluster.nodes[0].kill();
     check(&cluster.nodes[3], &seen);
+}
+
+/// Writes siblings of one key to this node alone, until it refuses one. Returns how many it took.
+fn write_siblings(node: &mut Process, nothing_seen: &[u8], bytes: usize) -> usize {
+    node.until("take writes", |node| node.say("EK.SET probe 1 LEVEL ONE").is_ok_and(|said| !is_error(&said)));
+    let (mut connection, value) = (node.connect().unwrap(), vec![b'x'; bytes]);
+    for taken in 0..=8 {
+        let answer = connection.ask(&[b"EK.SET", b"large", &value, b"CTX", nothing_seen, b"LEVEL", b"ONE"]);
+        if let Answer::Error(why) = answer.unwrap() {
+            assert!(why.starts_with("SIBLINGS"), "{why}");
+            return taken;
+        }
+    }
+    panic!("the key grows without a limit");
+}
+
+fn is_error(answer: &Answer) -> bool {
+    matches!(answer, Answer::Error(_))
+}
+
+#[test]
+fn a_node_joins_although_the_siblings_of_two_replicas_have_added_up() {
+    const BYTES: usize = 14 << 20;
+    let flags = ["--max-pair-bytes=15MiB", "--request-timeout=60s", "--memory-budget=64MiB"];
+    let mut cluster = Cluster::start_with(2, &flags);
+    assert_eq!(cluster.nodes[0].say("SET first 1").unwrap().text(), "OK");
+    let Ok(Answer::List(found)) = cluster.nodes[0].say("EK.GET large") else { panic!("no context") };
+    let Answer::Bytes(nothing_seen) = &found[0] else { panic!("no context") };
+
+    cluster.nodes[1].kill();
+    assert_eq!(write_siblings(&mut cluster.nodes[0], nothing_seen, BYTES), 4);
+    cluster.nodes[0].kill();
+    cluster.restart(1);
+    assert_eq!(write_siblings(&mut cluster.nodes[1], nothing_seen, BYTES), 4);
+    cluster.restart(0);
+    // Each store gets more than half of its budget in one write. Then the key is longer than a gRPC message.
+    cluster.heal();
+    assert!(repair(&cluster.nodes[0]).contains("all replicas are equal"));
+
+    let mut settings = joins(&cluster, "third");
+    settings.flags = flags.map(str::to_owned).to_vec();
+    cluster.nodes.push(Process::start(settings));
+    wait_until_grown(&mut cluster, 3);
+    assert!(
+        repair(&cluster.nodes[2])
+            .starts_with("all replicas are equal: 0 keys sent to other nodes, 0 fetched")
+    );
+    cluster.nodes[..2].iter_mut().for_each(Process::kill);
+    let mut connection = cluster.nodes[2].connect().unwrap();
+    connection.say("EK.LEVEL READ ONE WRITE ONE").unwrap();
+    assert_eq!(connection.say("STRLEN large").unwrap().text(), BYTES.to_string());
 }

@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 /// Sends one gRPC message with these frames, and ends the stream.
 async fn exchange(address: &str, frames: Vec<Vec<u8>>) -> Result<(), Status> {
     let mut client = PeerClient::new(channel(address).await);
-    let frames = Frames { frames: frames.into_iter().map(Into::into).collect(), events: Vec::new() };
+    let frames = Frames { frames: frames.into_iter().map(Into::into).collect(), ..Frames::default() };
     let response = client.exchange(tonic::codegen::tokio_stream::iter([frames])).await?;
     response.into_inner().message().await.map(drop)
 }
