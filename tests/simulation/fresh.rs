@@ -4,7 +4,7 @@
 use crate::linearizable::CHANGES;
 use crate::plan::{FOCUSES, Focus, Plan};
 use crate::seeds::{from_environment, run_all};
-use crate::{bad_tables, collections, leases, linearizable, print, recovery, replay};
+use crate::{bad_tables, collections, hindrances, leases, linearizable, print, recovery, replay};
 use esker::random::Random;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -19,7 +19,8 @@ fn any_plan(seed: u64) -> Plan {
     let mut random = Random::new(seed);
     let plan = match random.below(16) {
         2 => return leases::plan(seed),
-        0 | 1 | 3 => Plan::of(seed),
+        3 => hindrances::plan(seed),
+        0 | 1 => Plan::of(seed),
         4..8 => Plan::with(seed, random.pick(&CHANGES), None),
         8 => Plan::with(seed, Focus::Leaders, None),
         9 => recovery::plan(seed),

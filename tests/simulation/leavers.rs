@@ -124,8 +124,18 @@ impl World {
         }
         let written = self.last_period();
         self.run_until(self.now + PATIENCE / 2, |world| world.has_settled(written));
-        let (machine, leaves) = (self.random.index(self.plan.machines.len()), self.history.leaves);
-        let life = self.machines[machine].life;
+        let machine = self.random.index(self.plan.machines.len());
+        match self.plan.hindered {
+            Some(hindered) => self.change_despite(hindered, machine),
+            None => self.leave_and_return(machine),
+        }
+        // The others learn of it.
+        let end = self.now + Duration::from_secs(5);
+        self.run_until(end, |_| false);
+    }
+
+    fn leave_and_return(&mut self, machine: MachineId) {
+        let (life, leaves) = (self.machines[machine].life, self.history.leaves);
         self.left.insert(machine, life);
         self.step(machine, life, Event::Drain);
         self.after(Duration::from_millis(300), ScheduledEvent::Drain(machine));
@@ -135,9 +145,6 @@ impl World {
         if !self.run_until(self.now + PATIENCE, is_back) {
             self.violated(COMES_BACK, format!("machine {machine} does not leave and join again"));
         }
-        // The others learn of it.
-        let end = self.now + Duration::from_secs(5);
-        self.run_until(end, |_| false);
     }
 
     /// A period that begins after all writes so far.

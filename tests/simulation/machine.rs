@@ -4,6 +4,7 @@ use crate::history::{KeyIndex, MachineId};
 use crate::plan::{MachinePlan, Plan};
 use crate::random::Random;
 use crate::workload::KEYSPACE;
+use crate::world::ScheduledEvent;
 use esker::testing::SimEnv;
 use esker::{Commit, Env as _, RepairOptions, Slice};
 use esker_cluster::causality::{Periods, VectorClock};
@@ -31,6 +32,9 @@ const TELLING: Duration = Duration::from_secs(3);
 /// The bytes a second of scrubbing, and how often a pass begins.
 const SCRUB_RATE: u64 = 64 << 10;
 const SCRUB_EVERY: Duration = Duration::from_secs(10);
+
+/// The free space of a disk that is about to be filled, in bytes. The store's reserve takes most of it.
+const ROOM_TO_FILL: u64 = 1 << 20;
 
 /// The wall clock at the start of every schedule, in milliseconds since 1970.
 const BEGINNING: i64 = 1_700_000_000_000;
@@ -92,6 +96,10 @@ pub(crate) struct Machine {
     pub(crate) resumed_at: Duration,
     /// The factor by which calls to the disk are slowed down.
     pub(crate) slowness: u32,
+    /// Whether calls to the disk do not return.
+    pub(crate) has_hung_disk: bool,
+    /// The events that wait for the disk meanwhile.
+    pub(crate) hung_work: Vec<ScheduledEvent>,
     /// An older copy of the directory, and when it was made.
     pub(crate) copy: Option<(Duration, SimEnv)>,
     /// Whether the directory was ever replaced by a state that is older than what other members remember.
@@ -146,6 +154,8 @@ impl Machine {
             started_at: Duration::ZERO,
             paused_until: Duration::ZERO,
             resumed_at: Duration::ZERO,
+            has_hung_disk: false,
+            hung_work: Vec::new(),
             copy: None,
             restored: false,
             repaired: false,
@@ -377,6 +387,24 @@ impl Machine {
         self.process.is_some()
             && long_ago(self.started_at)
             && self.copy.as_ref().is_some_and(|c| long_ago(c.0))
+    }
+
+    /// Makes the disk small, and writes to the store until that refuses more.
+    pub(crate) fn fill_disk(&self, random: &mut Random) {
+        self.env.set_capacity(Some(self.env.used_space() + ROOM_TO_FILL));
+        let db = self.process.as_ref().unwrap().store.db();
+        let mut noise = || Vec::from_iter((0..512).flat_map(|_| random.next().to_le_bytes()));
+        let refusal = (0u64..).find_map(|key| db.put(key.to_be_bytes(), noise()).err()).unwrap();
+        assert!(refusal.is_out_of_space(), "{refusal}");
+    }
+
+    /// Lifts the limit of the disk, and deletes what has filled it.
+    pub(crate) fn enlarge_disk(&self) {
+        self.env.set_capacity(None);
+        self.env.advance(Duration::from_secs(1));
+        if let Some(process) = &self.process {
+            process.store.db().delete_range(..).unwrap();
+        }
     }
 
     /// Compacts all records into one run of tables.

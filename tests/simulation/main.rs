@@ -20,6 +20,7 @@ mod driver;
 mod faults;
 mod fresh;
 mod gone_for_good;
+mod hindrances;
 mod history;
 mod leases;
 mod leavers;

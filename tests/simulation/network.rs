@@ -13,6 +13,9 @@ use std::time::Duration;
 /// A throttled connection drops a message that would wait longer than this, as a full queue does.
 const LONGEST_BACKLOG: Duration = Duration::from_secs(5);
 
+/// The bytes that a server queues for one connection.
+const QUEUE_BYTES: u64 = 64 << 20;
+
 /// One delivery of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Arrival {
@@ -29,6 +32,8 @@ pub(crate) struct Network {
     cut: BTreeSet<(MachineId, MachineId)>,
     /// The bytes a second of each throttled connection, and when it will have sent what it has taken.
     throttled: BTreeMap<(MachineId, MachineId), (u32, Duration)>,
+    /// How long a message may wait for a throttled connection.
+    longest_backlog: Duration,
     /// The latest arrival on each connection.
     latest: BTreeMap<(MachineId, MachineId), Duration>,
     /// How many of 1000 messages are lost in addition to those of the plan.
@@ -39,13 +44,25 @@ pub(crate) struct Network {
 impl Network {
     pub(crate) fn new(plan: NetworkPlan, random: Random) -> Network {
         let (cut, throttled, latest) = Default::default();
-        Network { plan, random, cut, throttled, latest, lossy: 0, calm: false }
+        Network {
+            plan,
+            random,
+            cut,
+            throttled,
+            longest_backlog: LONGEST_BACKLOG,
+            latest,
+            lossy: 0,
+            calm: false,
+        }
     }
 
     /// Ends all faults of the network.
     pub(crate) fn heal(&mut self) {
         self.cut.clear();
-        self.throttled.clear();
+        // What has queued up arrives at its old time, but holds up nothing any more.
+        for way in std::mem::take(&mut self.throttled).keys().filter(|_| self.calm) {
+            self.latest.remove(way);
+        }
         self.lossy = 0;
         self.calm = true;
     }
@@ -58,6 +75,16 @@ impl Network {
     /// Limits the bytes that this connection carries in a second.
     pub(crate) fn throttle(&mut self, from: MachineId, to: MachineId, rate: u32) {
         self.throttled.entry((from, to)).or_default().0 = rate;
+    }
+
+    /// Throttles all connections of one of so many `machines`. Their queues are as long as a server's, so a
+    /// message that is sent again takes its time again.
+    pub(crate) fn slow_down(&mut self, machine: MachineId, machines: usize, rate: u32) {
+        self.longest_backlog = Duration::from_secs(QUEUE_BYTES) / rate;
+        for other in (0..machines).filter(|other| *other != machine) {
+            self.throttle(machine, other, rate);
+            self.throttle(other, machine, rate);
+        }
     }
 
     /// Unblocks that connection, and lifts its limit.
@@ -83,7 +110,7 @@ impl Network {
             return Vec::new();
         }
         let sent_at = match self.throttled.get_mut(&(from, to)) {
-            Some((_, free_at)) if *free_at > now + LONGEST_BACKLOG => return Vec::new(),
+            Some((_, free_at)) if *free_at > now + self.longest_backlog => return Vec::new(),
             Some((rate, free_at)) => {
                 *free_at = now.max(*free_at) + Duration::from_secs(bytes.len() as u64) / *rate;
                 *free_at

@@ -4,6 +4,7 @@
 //! needed early and often. Most seeds have one, in turn. Faults that it does not name can still happen.
 
 use crate::collections::Flaw;
+use crate::hindrances::Hindered;
 use crate::machine::PERIODS;
 use crate::random::Random;
 use esker_cluster::Protection;
@@ -315,6 +316,8 @@ pub(crate) struct Plan {
     /// If set, no other machine's clock is ever wrong, and clients take `leases`.
     pub(crate) only_wrong_clock: Option<usize>,
     pub(crate) periods: Periods,
+    /// A change that follows when all is at rest, and what hinders it.
+    pub(crate) hindered: Option<Hindered>,
 }
 
 /// The parameters of a machine.
@@ -482,6 +485,7 @@ impl Plan {
             has_bad_tables: false,
             only_wrong_clock: None,
             periods: PERIODS,
+            hindered: None,
         }
     }
 }

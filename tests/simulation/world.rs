@@ -107,6 +107,16 @@ impl ScheduledEvent {
             _ => None,
         }
     }
+
+    /// The machine whose disk the event needs.
+    fn disk(&self) -> Option<MachineId> {
+        match self {
+            ScheduledEvent::Ingest { machine, .. }
+            | ScheduledEvent::Run { machine, .. }
+            | ScheduledEvent::Background { machine, .. } => Some(*machine),
+            _ => None,
+        }
+    }
 }
 
 /// A schedule with more events than this counts as one that never comes to rest.
@@ -232,6 +242,10 @@ impl World {
                     self.at(until, happening);
                     continue;
                 }
+            }
+            if let Some(machine) = happening.disk().filter(|id| self.machines[*id].has_hung_disk) {
+                self.machines[machine].hung_work.push(happening);
+                continue;
             }
             self.events += 1;
             if self.events == MAX_EVENTS {
