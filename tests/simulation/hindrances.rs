@@ -75,6 +75,11 @@ pub(crate) fn plan(seed: u64) -> Plan {
         _ if seed / 16 % 4 == 3 => plan = linearizable::plan(seed, &[Focus::Leavers], None),
         _ => {}
     }
+    if (seed / 16).is_multiple_of(2) {
+        // The usual cluster, in which a change moves partitions and needs least of a full node.
+        plan.replicas = 3;
+        plan.machines.iter_mut().for_each(|machine| machine.dc = "dc1".to_owned());
+    }
     let copies = if plan.replicas == 3 { [2, 4, 5][(seed / 16 % 3) as usize] } else { 3 };
     let changes = [RingChange::Join, RingChange::Drain, RingChange::Replace, RingChange::Resize(copies)];
     let change = changes[(seed / 4 % 4) as usize];
@@ -106,7 +111,9 @@ impl World {
         self.begin_under_load(change, subject);
         let must_end = self.must_end(hindrance, change, subject, &hindered);
         let patience = match hindrance {
-            Hindrance::SlowLinks => PATIENCE + time_on_slow_link(&planted) * CROSSINGS,
+            Hindrance::SlowLinks => {
+                PATIENCE + Duration::from_secs(bytes_of(&planted)) * CROSSINGS / SLOW_RATE
+            }
             _ if must_end => PATIENCE,
             _ => REPORTED_AFTER,
         };
@@ -170,14 +177,13 @@ impl World {
         let count = self.plan.machines.len();
         let other = (subject + 1 + self.random.index(count - 1)) % count;
         let others = Vec::from_iter((0..count).filter(|machine| *machine != subject));
-        let hindered = match (hindrance, change) {
-            (Hindrance::LargestKeys, _) => Vec::new(),
-            (Hindrance::FullDisks, RingChange::Drain) if self.random.chance(700) => vec![subject],
+        let hindered = match (hindrance, change, self.plan.seed / 16 % 3) {
+            (Hindrance::LargestKeys, ..) => Vec::new(),
+            (Hindrance::FullDisks, RingChange::Drain, 0 | 1) => vec![subject],
             // The disks of a balanced cluster fill up together.
-            (Hindrance::FullDisks, _) if self.random.chance(500) => others.clone(),
-            (Hindrance::FullDisks, _) => vec![other],
-            _ if self.random.chance(500) => vec![subject],
-            _ => vec![other],
+            (Hindrance::FullDisks, _, 0 | 2) => others,
+            (Hindrance::FullDisks, ..) | (_, _, 1) => vec![other],
+            _ => vec![subject],
         };
         for &id in &hindered {
             let machine = &mut self.machines[id];
@@ -451,10 +457,8 @@ impl World {
     }
 }
 
-/// How long a slow link takes to carry the values once.
-fn time_on_slow_link(planted: &[Planted]) -> Duration {
-    let values: usize = planted.iter().map(|planted| planted.set.siblings().len()).sum();
-    Duration::from_secs((values * VALUE_BYTES) as u64) / SLOW_RATE
+fn bytes_of(planted: &[Planted]) -> u64 {
+    planted.iter().map(|planted| (planted.set.siblings().len() * VALUE_BYTES) as u64).sum()
 }
 
 #[test]
