@@ -25,7 +25,8 @@
 //!
 //! **No epoch has two states.** A *term* is a range of epochs, and a claim is always for the first epoch E of
 //! a term. A member promises E to only one candidate, so a single member creates all epochs of a term. A
-//! leader that may have lost its last epochs needs a new term.
+//! leader that has restarted needs a new term: a rollback of its disk may have taken its last epochs, before
+//! any other member could notice. Only the sole member of a cluster keeps its term, since it has told nobody.
 //!
 //! **A member with a lost or restored directory** may have forgotten promises. It makes no new ones until all
 //! other members have sent it their promises and states, or an operator accepts the loss. The answers reveal
@@ -70,6 +71,8 @@ pub(super) struct Leadership {
     /// The member that handles changes of the cluster: the leader, or the member that should replace it.
     /// `None` before the first tick.
     acting: Option<NodeId>,
+    /// Whether this process has created the current state, and so knows all epochs of its term.
+    pub(super) has_term: bool,
     claim: Option<Claim>,
     /// The highest epoch that another member is known to have promised or stored.
     highest: u64,
@@ -120,6 +123,7 @@ impl Leadership {
     pub(super) fn forget(&mut self) {
         self.losses += 1;
         self.accepts_loss = false;
+        self.has_term = false;
         self.promise.is_forgetful = true;
         self.promised_to = None;
         self.recalled.clear();
@@ -188,7 +192,8 @@ impl Formation {
     pub(super) fn leads(&self, me: NodeId, vote: Vote) -> bool {
         let Some(state) = self.state.as_ref().filter(|state| state.founder == me) else { return false };
         let begins_term = (state.epoch + 1).is_multiple_of(TERM);
-        state.ring.is_none() || self.address_changes.all_move() || (vote == Vote::Follows && !begins_term)
+        let has_term = (self.leadership.has_term || state.members.len() == 1) && !begins_term;
+        state.ring.is_none() || self.address_changes.all_move() || (vote == Vote::Follows && has_term)
     }
 
     /// Whether this node may have forgotten promises, and has not stored that fact yet. Until the fact is
@@ -350,10 +355,7 @@ impl Formation {
         let missing: BTreeSet<NodeId> = state.members.iter().map(|m| m.id).filter(is_missing).collect_tree();
         if missing.is_empty() {
             if !is_storing {
-                let promised = self.leadership.promise.epoch.max(self.leadership.highest);
-                // A leader may have created epochs that no node has any more. It must not reuse their
-                // numbers, so it moves to a new term.
-                let epoch = if state.founder == me { next_term(promised.max(state.epoch)) } else { promised };
+                let epoch = self.leadership.promise.epoch.max(self.leadership.highest);
                 let promise = Promise { epoch, is_forgetful: false };
                 self.queue.push_back(StateChange::Promise { promise, to: None });
             }

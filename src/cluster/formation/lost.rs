@@ -16,6 +16,7 @@ use super::leadership::TERM;
 use super::state_change::{StateChange, place};
 use super::{Formation, resizing, shrinking};
 use crate::id::NodeId;
+use crate::membership::Vote;
 use crate::state::ClusterState;
 
 /// How many terms a takeover skips. The forgotten members would have to choose that many leaders to get ahead
@@ -23,9 +24,9 @@ use crate::state::ClusterState;
 const SKIPPED_TERMS: u64 = 64;
 
 impl Formation {
-    /// Whether this node leads, and needs no promises of others for the next epoch.
+    /// Whether this node leads, and knows of no other member that has claimed the lead.
     pub(crate) fn can_lead_alone(&self, me: NodeId) -> bool {
-        self.leads(me, self.vote())
+        self.is_founder(me) && self.vote() == Vote::Follows
     }
 
     /// Makes this node the leader of a cluster without the members `gone`, whatever a majority may have

@@ -534,6 +534,8 @@ impl Formation {
             self.stored_by.clear();
             self.accepted_by.clear();
             self.leadership.recalled.clear();
+            let is_adopted = matches!(change, StateChange::Adopt { .. });
+            self.leadership.has_term = !is_adopted && losses == self.leadership.losses;
         }
         self.state = Some(state.clone());
         if sealed_now {
