@@ -16,7 +16,8 @@ pub struct NodeConfig {
     /// every node the same list of all nodes. Then the node with the smallest address starts the cluster.
     pub join: Vec<String>,
     /// How long a new node with no other address in `join` listens before it starts a cluster. If a cluster
-    /// has a member at its address and says so in this time, the node joins that one instead. Default 0.
+    /// has a member at its address and says so in this time, the node joins that one instead. The only member
+    /// of a cluster listens as long at each start, in case its directory is an old copy. Default 0.
     pub found_after: Duration,
     /// The node's zone: machines that fail together, such as a rack.
     pub zone: String,

@@ -67,5 +67,5 @@ pub use id::{Address, NodeId};
 pub use node::{MemberStatus, Node, NodeStatus, Problem, Remedy, Severity};
 pub use random::Random;
 pub use replica::CopiedCounters;
-pub use state::{ClusterState, MemberRecord, Reshaping, Resize};
+pub use state::{ClusterState, FormerMembers, MemberRecord, Reshaping, Resize};
 pub use stored_state::{decode_state, encode_state};

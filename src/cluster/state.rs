@@ -55,6 +55,25 @@ pub enum Reshaping {
     Resizes(Resize),
 }
 
+/// The nodes that are no members any more. They tell a descendant of a state from an old copy that has gone on
+/// by itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FormerMembers {
+    /// The sets lack the nodes that were removed up to this epoch, by a release that kept no record.
+    pub since: u64,
+    /// Those whose data the others have.
+    pub left: Vec<NodeId>,
+    /// Those that an operator gave up. They may have data that nobody else has.
+    pub forgotten: Vec<NodeId>,
+}
+
+impl FormerMembers {
+    /// The record of a state of this epoch that an older release has stored.
+    pub(crate) fn unknown_until(epoch: u64) -> FormerMembers {
+        FormerMembers { since: epoch, ..FormerMembers::default() }
+    }
+}
+
 /// The replicas of one partition of one keyspace. The two lists are equal unless a change moves the
 /// partition.
 #[derive(Debug)]
@@ -91,6 +110,8 @@ pub struct ClusterState {
     pub partitions: u32,
     /// The members, by id.
     pub members: Vec<MemberRecord>,
+    /// The nodes that were members.
+    pub former: FormerMembers,
     /// The replicated keyspaces, by number.
     pub keyspaces: Vec<KeyspaceDefinition>,
     /// Which nodes own which partitions. Set when the first write seals the ring.
@@ -400,6 +421,7 @@ mod tests {
             replicas: 3,
             partitions: 16,
             members: Vec::new(),
+            former: FormerMembers::default(),
             keyspaces: Vec::new(),
             ring: None,
             other_ring: None,

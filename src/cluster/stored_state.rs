@@ -6,7 +6,7 @@
 use crate::bytes::{Reader, Writer, append_checksum};
 use crate::causality::ConflictMode;
 use crate::ring::Ring;
-use crate::state::{ClusterState, MemberRecord, Resize};
+use crate::state::{ClusterState, FormerMembers, MemberRecord, Resize};
 use crate::store::{KeyspaceDefinition, KeyspaceId};
 
 /// The version of a stored cluster state.
@@ -25,6 +25,8 @@ const LINEARIZABLE: u8 = 2;
 const RESIZE: u8 = 4;
 /// Another flag in that byte. Set together with `RESIZE` if the keyspace's conflict mode changes.
 const NEXT_MODE: u8 = 8;
+/// A third flag in that byte. Set if the former members follow.
+const FORMER: u8 = 16;
 
 /// Appends the encoding of a cluster state for the store.
 pub fn encode_state(state: &ClusterState, out: &mut Vec<u8>) {
@@ -86,13 +88,19 @@ fn put_state(w: &mut Writer<'_>, state: &ClusterState) {
     });
     let rings: Vec<&Ring> = state.ring.iter().chain(&state.other_ring).collect();
     let parts = |resize: Resize| if resize.next_mode.is_some() { RESIZE | NEXT_MODE } else { RESIZE };
-    w.u8(rings.len() as u8 | state.resize.map_or(0, parts));
+    let has_former = state.former != FormerMembers::unknown_until(state.epoch);
+    w.u8(rings.len() as u8 | state.resize.map_or(0, parts) | if has_former { FORMER } else { 0 });
     rings.into_iter().for_each(|ring| w.blob(|out| ring.encode(out)));
     if let Some(resize) = state.resize {
         w.varint(resize.keyspace.0);
         w.u8(resize.other_replicas);
         w.flag(resize.is_copying);
         resize.next_mode.into_iter().for_each(|mode| put_mode(w, mode));
+    }
+    if has_former {
+        w.varint(state.former.since);
+        w.list(&state.former.left, |w, node| w.node(*node));
+        w.list(&state.former.forgotten, |w, node| w.node(*node));
     }
 }
 
@@ -108,8 +116,10 @@ fn state(r: &mut Reader<'_>) -> Option<ClusterState> {
         ring: None,
         other_ring: None,
         resize: None,
+        former: FormerMembers::default(),
     };
-    let parts = r.u8()?;
+    let flags = r.u8()?;
+    let parts = flags & !FORMER;
     let other_parts = if parts & RESIZE == 0 { parts } else { parts & !(RESIZE | NEXT_MODE) };
     match other_parts {
         0 => {}
@@ -122,10 +132,18 @@ fn state(r: &mut Reader<'_>) -> Option<ClusterState> {
         let next_mode = if parts & NEXT_MODE == 0 { None } else { Some(mode(r)?) };
         state.resize = Some(Resize { keyspace, other_replicas, is_copying, next_mode });
     }
+    state.former = if flags & FORMER == 0 { FormerMembers::unknown_until(state.epoch) } else { former(r)? };
     match flaw_of(&state) {
         Some(flaw) => r.wrong(flaw),
         None => Some(state),
     }
+}
+
+fn former(r: &mut Reader<'_>) -> Option<FormerMembers> {
+    let since = r.varint()?;
+    let left = r.list(size_of::<u64>(), Reader::node)?;
+    let forgotten = r.list(size_of::<u64>(), Reader::node)?;
+    Some(FormerMembers { since, left, forgotten })
 }
 
 fn keyspace(r: &mut Reader<'_>) -> Option<KeyspaceId> {

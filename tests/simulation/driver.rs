@@ -166,7 +166,6 @@ impl World {
             }
             Ok(envelope) => {
                 self.trace.note(self.now, || format!("{to} <- {from} {}", short(&envelope.message)));
-                self.note_marks(to, &envelope);
                 self.step(to, life, Event::Received(envelope));
             }
             Err(_) if damaged => {

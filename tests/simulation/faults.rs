@@ -360,7 +360,6 @@ impl World {
             return;
         }
         self.trace.note(now, || format!("machine {target} is started"));
-        self.forget_unseen_states(target);
         self.schedule_tick(target);
         let address = self.machines[target].address.clone();
         for other in 0..self.machines.len() {
@@ -422,9 +421,6 @@ impl World {
             FaultKind::PutBack if self.machines[target].copy.is_some() => {
                 let in_place = self.random.chance(800) && self.machines[target].has_told(self.now);
                 self.trace.note(self.now, || format!("put back, in place: {in_place}"));
-                if in_place {
-                    self.rollbacks.in_place.insert(self.machines[target].born);
-                }
                 self.machines[target].restore_copy(in_place, &mut self.random);
                 self.start_on_older_copy(target);
             }

@@ -4,7 +4,7 @@
 use crate::linearizable::CHANGES;
 use crate::plan::{FOCUSES, Focus, Plan};
 use crate::seeds::{from_environment, run_all};
-use crate::{bad_tables, collections, hindrances, leases, linearizable, print, recovery, replay};
+use crate::{bad_tables, collections, hindrances, leases, linearizable, print, recovery, replay, rollbacks};
 use esker::random::Random;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -18,6 +18,7 @@ fn any_plan(seed: u64) -> Plan {
     }
     let mut random = Random::new(seed);
     let plan = match random.below(16) {
+        _ if seed % 10 == 6 => rollbacks::plan(seed),
         2 => return leases::plan(seed),
         3 => hindrances::plan(seed),
         0 | 1 => Plan::of(seed),

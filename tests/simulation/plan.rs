@@ -315,6 +315,8 @@ pub(crate) struct Plan {
     pub(crate) has_bad_tables: bool,
     /// If set, no other machine's clock is ever wrong, and clients take `leases`.
     pub(crate) only_wrong_clock: Option<usize>,
+    /// Whether a machine starts on a copy of any age, once the cluster has grown.
+    pub(crate) has_old_copies: bool,
     pub(crate) periods: Periods,
     /// A change that follows when all is at rest, and what hinders it.
     pub(crate) hindered: Option<Hindered>,
@@ -484,6 +486,7 @@ impl Plan {
             has_upkeep: false,
             has_bad_tables: false,
             only_wrong_clock: None,
+            has_old_copies: false,
             periods: PERIODS,
             hindered: None,
         }

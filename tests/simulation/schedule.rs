@@ -105,6 +105,9 @@ impl World {
     /// Runs the clients and the faults.
     fn work(&mut self) {
         self.busy = true;
+        if self.plan.has_old_copies {
+            self.begin_rollbacks();
+        }
         for client in 0..self.clients.len() {
             let delay = self.clients.thinks(client);
             self.after(delay, ScheduledEvent::Client(client));

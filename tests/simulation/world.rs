@@ -16,7 +16,7 @@ use crate::plan::{Focus, Plan};
 use crate::random::Random;
 use crate::recovery::{Recovery, Step};
 use crate::requests::Requests;
-use crate::rollbacks::Rollbacks;
+use crate::rollbacks::{self, Rollbacks};
 use crate::trace::{Trace, TraceMode};
 use crate::upkeep::Upkeep;
 use crate::workload::Clients;
@@ -84,6 +84,8 @@ pub(crate) enum ScheduledEvent {
     Operate,
     /// A step of a schedule with several failures.
     Recovery(Step),
+    /// A step of a schedule with an old copy.
+    Rollback(rollbacks::Step),
     /// An operator looks for nodes that have lost the only copy of something.
     AcceptLoss,
     /// A backup, a restore, or silent damage.
@@ -141,7 +143,7 @@ pub(crate) struct World {
     /// All cluster states that stores have or had, by cluster and epoch.
     pub(crate) epochs: BTreeMap<(u128, u64), ClusterState>,
     /// The nodes that have or had each of them.
-    pub(crate) holders: BTreeMap<(u128, u64), BTreeSet<NodeId>>,
+    holders: BTreeMap<(u128, u64), BTreeSet<NodeId>>,
     /// Those of them that knew their promises then.
     acceptors: BTreeMap<(u128, u64), BTreeSet<NodeId>>,
     /// The keyspaces of the states that a majority has accepted, or that a node takes for decided.
@@ -297,6 +299,7 @@ impl World {
             ScheduledEvent::Lose => self.lose_for_good(),
             ScheduledEvent::Operate => self.operate(),
             ScheduledEvent::Recovery(step) => self.recovery_step(step),
+            ScheduledEvent::Rollback(step) => self.rollback_step(step),
             ScheduledEvent::AcceptLoss => self.accept_loss_of_only_copies(),
             ScheduledEvent::Upkeep(step, random) => self.upkeep(step, random),
         }
@@ -361,6 +364,9 @@ impl World {
 
     /// Records a cluster state that a machine has stored. Its ring says which machines store which key.
     pub(crate) fn learn_state(&mut self, machine: MachineId, state: ClusterState, decisions: Decisions) {
+        if self.stays_on_its_own(machine, &state) {
+            return;
+        }
         self.confirm(machine, &state, decisions);
         self.machines[machine].astray =
             self.state.as_ref().is_some_and(|known| known.cluster != state.cluster);

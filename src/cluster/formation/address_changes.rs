@@ -195,6 +195,7 @@ mod tests {
             ring: None,
             other_ring: None,
             resize: None,
+            former: Default::default(),
         }
     }
 

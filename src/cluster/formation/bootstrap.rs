@@ -114,19 +114,22 @@ impl Formation {
         }
     }
 
-    /// Why this node belongs to no cluster yet.
+    /// Why this node belongs to no cluster yet, or does not act on its state.
     pub(crate) fn waiting_reason(
         &self,
         config: &NodeConfig,
         lost: &BTreeSet<Address>,
         now: Duration,
     ) -> Option<String> {
-        self.state.is_none().then(|| self.bootstrap.missing_text(config, lost, now))
+        match &self.listening {
+            Some(listening) => Some(listening.reason()),
+            None => self.state.is_none().then(|| self.bootstrap.missing_text(config, lost, now)),
+        }
     }
 
     /// Whether to log now that the node waits to join a cluster.
     pub(crate) fn should_log_waiting(&mut self, now: Duration) -> bool {
-        self.state.is_none() && self.bootstrap.should_log(now)
+        (self.state.is_none() || self.is_listening()) && self.bootstrap.should_log(now)
     }
 }
 
@@ -191,7 +194,7 @@ impl Bootstrap {
         });
         let said: Vec<String> = said.collect();
         let advice = if self.was_member {
-            "It was a member of a cluster, and starts no new one: set `join` to a member, or start it with an empty directory"
+            "It was a member of a cluster, and starts no new one: set `join` to a member. To begin a new cluster, give it another directory, and keep this one"
         } else {
             "Start one node without `join`, or give all the same list, with the address of each as the others reach it"
         };

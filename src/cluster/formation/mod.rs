@@ -22,10 +22,12 @@
 
 mod address_changes;
 mod bootstrap;
+mod descent;
 mod growth;
 mod join;
 mod kept;
 mod leadership;
+mod listening;
 mod lost;
 mod next_epoch;
 mod other_states;
@@ -61,6 +63,7 @@ use bootstrap::Bootstrap;
 use growth::Blocked;
 use kept::keep_with;
 use leadership::{Leadership, TERM};
+use listening::Listening;
 use next_epoch::next_epoch;
 use state_change::{StateChange, digest_of, first_state};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -135,6 +138,7 @@ pub(crate) struct Formation {
     seed: u64,
     /// Other nodes that belong to no cluster yet.
     bootstrap: Bootstrap,
+    listening: Option<Listening>,
     /// The nodes that asked to join while this node led, by peer address, with the time of their last
     /// request.
     asking: BTreeMap<String, Duration>,
@@ -157,7 +161,7 @@ impl Formation {
             confirmed,
             // Without a cluster state, the node contacts the join addresses anyway.
             has_contacted: state.is_none(),
-            leadership: Leadership::new(!identity.ready),
+            leadership: Leadership::new(!identity.ready && !identity.alone),
             digest: state.as_ref().map_or(0, digest_of),
             state,
             seed,
@@ -487,17 +491,19 @@ impl Formation {
         }
         let state = self.state.as_ref()?;
         let promised = self.leadership.promise.epoch;
-        match change {
+        let mut next = match change {
             StateChange::Confirm | StateChange::Promise { to: None, .. } => Some(state.clone()),
             StateChange::Promise { promise, .. } => {
                 (promise.epoch > promised.max(state.epoch)).then(|| state.clone())
             }
             StateChange::Lead(next) => {
-                (next.epoch == promised && next.epoch > state.epoch).then(|| (**next).clone())
+                return (next.epoch == promised && next.epoch > state.epoch).then(|| (**next).clone());
             }
             StateChange::TakeOver(next) => (next.epoch > promised.max(state.epoch)).then(|| (**next).clone()),
             change => next_epoch(state.clone(), change, known, out),
-        }
+        }?;
+        next.note_departures(state, change);
+        Some(next)
     }
 
     /// Handles the outcome of storing a state.
@@ -536,6 +542,7 @@ impl Formation {
             self.leadership.recalled.clear();
             let is_adopted = matches!(change, StateChange::Adopt { .. });
             self.leadership.has_term = !is_adopted && losses == self.leadership.losses;
+            self.listening.take_if(|_| is_adopted);
         }
         self.state = Some(state.clone());
         if sealed_now {

@@ -146,6 +146,7 @@ pub(super) mod tests {
             keyspaces: vec![KeyspaceDefinition { id: KeyspaceId(0), name, mode, replicas: 3 }],
             other_ring: None,
             resize: None,
+            former: Default::default(),
         }
     }
 

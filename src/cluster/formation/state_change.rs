@@ -11,7 +11,7 @@ use crate::outbox::Outbox;
 use crate::random::Random;
 use crate::request::majority;
 use crate::ring::{Ring, RingError, RingMember};
-use crate::state::{ClusterState, MemberRecord};
+use crate::state::{ClusterState, FormerMembers, MemberRecord};
 use crate::store::KeyspaceDefinition;
 use crate::stored_state::encode_state;
 use xxhash_rust::xxh3::xxh3_64;
@@ -85,6 +85,7 @@ pub(super) fn first_state(seed: u64, me: NodeId, mine: &MemberInfo, config: &Nod
         replicas: config.replicas.max(1),
         partitions: config.partitions,
         members: vec![record_of(mine)],
+        former: FormerMembers::default(),
         keyspaces: vec![KeyspaceDefinition {
             id: DEFAULT_KEYSPACE,
             name: "default".to_owned(),
@@ -142,7 +143,7 @@ pub(super) fn remove_down_members(state: &mut ClusterState, down: &[NodeId], out
         } else {
             format!(
                 "the first write came while the member {id} at {peer_address} was down. It has its part of all keys: start it \
-                 again at that address, with its directory or an empty one"
+                 again at that address, with its directory, or with an empty one if that is lost"
             )
         };
         out.notice(Notice::Warning(what));

@@ -64,6 +64,8 @@ pub enum Message {
     },
     /// Asks for the receiver's cluster state.
     StateWanted,
+    /// The sender's cluster state, from which the receiver's does not descend.
+    StateRefused(ClusterState),
     /// Asks the receiver to confirm that it knows of no sealed ring, which means that it knows of no writes.
     SealProbe {
         /// The sender's number for the question.

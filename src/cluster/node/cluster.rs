@@ -102,6 +102,15 @@ impl Cluster {
         ))
     }
 
+    /// Logs from time to time why this node belongs to no cluster yet.
+    pub(super) fn log_waiting(&mut self, out: &mut Outbox<'_>) {
+        if self.formation.should_log_waiting(out.now.monotonic)
+            && let Some(why) = self.waiting_reason(out.now.monotonic)
+        {
+            out.notice(Notice::Warning(why));
+        }
+    }
+
     /// This node's description of itself.
     pub(super) fn my_info(&self, identity: &Identity, ready: bool) -> MemberInfo {
         MemberInfo {
@@ -242,7 +251,8 @@ impl Cluster {
     }
 
     /// Checks that an epoch has only one state. If this node and another one have different states of the
-    /// same epoch, their keyspace numbers may mean different keyspaces. The leader's state is the valid one.
+    /// same epoch, their keyspace numbers may mean different keyspaces. The states themselves tell which
+    /// node must stop; see `old_copies.rs`.
     pub(super) fn compare_states(&self, info: &MemberInfo, out: &mut Outbox<'_>) {
         let Some(state) = self.formation.state() else { return };
         let Status { ring_epoch, ring_digest, .. } = info.status;
@@ -251,15 +261,7 @@ impl Cluster {
         if ring_epoch != epoch || !is_other || !state.is_member(info.id) || info.id == self.view.me {
             return;
         }
-        let (leader, other) = (state.founder, info.id);
-        out.notice(Notice::Divided { epoch, other });
-        if other == leader {
-            let why = format!(
-                "this node and {leader}, which leads the cluster, keep different states of the cluster as epoch {epoch}: {leader} lost its \
-                 directory, and gave the number again. Start this node with an empty directory, to have what {leader} \
-                 has; if keyspaces are missing there that this node knows, copy them from its directory first, with `esker scan`"
-            );
-            out.stop(why);
-        }
+        out.notice(Notice::Divided { epoch, other: info.id });
+        out.send(&Address::from(info.peer.as_str()), Message::StateWanted);
     }
 }

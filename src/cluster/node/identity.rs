@@ -252,6 +252,19 @@ impl OwnIdentity {
             self.adopt(Identity { claim: remembered, ..identity }, out);
             return;
         }
+        self.on_older_copy(remembered, cluster, replica, out);
+    }
+
+    /// Takes a new identity and begins to rebuild, because the store is an older copy. Its marks continue
+    /// above `claim`.
+    pub(super) fn on_older_copy(
+        &mut self,
+        claim: u64,
+        cluster: &mut Cluster,
+        replica: &mut Replica,
+        out: &mut Outbox<'_>,
+    ) {
+        let identity = self.latest().clone();
         if identity.ready {
             let what =
                 "others remember more of this store than it has: its directory is an older copy of itself";
@@ -260,7 +273,7 @@ impl OwnIdentity {
         let identity = Identity {
             actor: self.new_actor(),
             generation: identity.generation + 1,
-            claim: remembered,
+            claim,
             ready: false,
             ..identity
         };

@@ -4,6 +4,7 @@
 use super::Node;
 use super::address::{is_fenced, on_moved_member};
 use super::cluster::Cluster;
+use super::old_copies::Screened;
 use super::report::join_delay_text;
 use super::stalls::own_steps;
 use super::strangers::send_notice;
@@ -24,6 +25,9 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(120);
 
 impl Node {
     pub(super) fn receive(&mut self, now: Moment, envelope: Envelope, effects: &mut Vec<Effect>) {
+        if self.screen_for_old_copies(now, &envelope, effects) == Screened::Ends {
+            return;
+        }
         let (cluster, out) = (&mut self.cluster, &mut self.sender.outbox(now, effects));
         let screened = if envelope.cluster == out.sender.cluster && envelope.cluster != 0 {
             Some(envelope)

@@ -18,6 +18,7 @@ mod forwarded;
 mod identity;
 mod journals;
 mod messages;
+mod old_copies;
 mod operator;
 mod other_states;
 mod peers;
@@ -144,6 +145,7 @@ impl Node {
         node.cluster.clocks.walls.read(now);
         node.apply_state(now, &mut initial);
         node.cluster.follow_members(now.monotonic);
+        node.cluster.formation.listen_if_alone(&node.identity.stored, &node.cluster.config, now.monotonic);
         if node.cluster.view.members.len() == 1 {
             node.cluster.formation.hold_joins(now.monotonic + MIN_AGE);
         }
@@ -323,6 +325,9 @@ impl Node {
                 .or(data.coordinator.next_timer())
                 .map_or(latest, |timer| timer.clamp(at + TICK_PAUSE, latest));
         }
+        if let Some(timer) = cluster.formation.listening_timer() {
+            return timer.max(at).max(self.ticked_at + TICK_PAUSE);
+        }
         let copies = !identity.is_adopting() && !cluster.view.address_mismatch;
         let timers = [
             data.coordinator.next_timer(),
@@ -345,7 +350,8 @@ impl Node {
     fn tick(&mut self, now: Moment, effects: &mut Vec<Effect>) {
         let at = now.monotonic;
         self.ticked_at = at;
-        if self.strangers.is_dissolving() {
+        self.cluster.log_waiting(&mut self.sender.outbox(now, effects));
+        if self.strangers.is_dissolving() || self.tick_listening(now, effects) {
             return;
         }
         self.tick_gossip(now, effects);
@@ -354,11 +360,6 @@ impl Node {
         identity.verify(cluster, &mut data.replica, out);
         identity.tick_marks(cluster, &data.replica, out);
         cluster.tick(out);
-        if cluster.formation.should_log_waiting(at)
-            && let Some(why) = cluster.waiting_reason(at)
-        {
-            out.notice(Notice::Warning(why));
-        }
         let mine = cluster.my_info(&identity.stored, data.replica.ready);
         self.address_request.tick(&mine, cluster, out);
         cluster.view.retires = departure.retires(cluster);

@@ -67,9 +67,10 @@ impl Node {
         self.cluster.clocks.walls.time_of_day()
     }
 
-    /// The cluster state, once this node is a member.
+    /// The cluster state, once this node is a member. A node that starts as the only one shows none until it
+    /// has listened for others, because its directory may be from before the cluster grew.
     pub fn cluster_state(&self) -> Option<&ClusterState> {
-        self.cluster.state()
+        self.cluster.state().filter(|_| !self.cluster.formation.is_listening())
     }
 
     /// The keyspaces of the cluster state that cannot be used yet, because a majority may not have stored

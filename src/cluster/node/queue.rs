@@ -89,6 +89,10 @@ impl Queue {
         data: &mut Data,
         out: &mut Outbox<'_>,
     ) {
+        if cluster.formation.is_listening() {
+            let why = cluster.waiting_reason(out.now.monotonic).unwrap_or_default();
+            return requester.answer(Response::not_ready(why), out);
+        }
         if !cluster.formation.is_decided(request.keyspace) {
             let why =
                 "the keyspace is being created: a majority of the members has not stored its definition yet";

@@ -116,8 +116,11 @@ impl Node {
         let (cluster, out) = (&mut self.cluster, &mut self.sender.outbox(now, effects));
         self.departure.on_leaver_changed(leaver, cluster);
         let removal = cluster.state().and_then(|state| removal_reason(state, cluster.view.me));
+        // A node that was forgotten during its drain may still have the only copy of something.
+        let is_forgotten =
+            cluster.state().is_some_and(|state| state.former.forgotten.contains(&cluster.view.me));
         match (removal, mismatch_reason(cluster)) {
-            (Some(why), _) if !self.departure.draining => out.stop(why),
+            (Some(why), _) if is_forgotten || !self.departure.draining => out.stop(why),
             (Some(_), _) => {
                 // Unlike a fatal error, this does not end the process. The operator stops it.
                 let why = "this node has left the cluster, and its data is on the others: stop it".to_owned();

@@ -64,6 +64,7 @@ fn state_of(members: Vec<MemberRecord>, founder: u64, epoch: u64) -> ClusterStat
         ring: Some(ring),
         other_ring: None,
         resize: None,
+        former: Default::default(),
     }
 }
 
@@ -268,7 +269,9 @@ fn a_node_whose_state_differs_from_the_founders_stops_with_a_reason() {
     };
     assert!(!divided(&bench, 2) && divided(&bench, 3) && bench.node.sender.stopped.is_none());
     bench.receive_gossip(2, Status { ring_digest: 8, ..status }, &[], Vec::new());
-    assert!(divided(&bench, 2) && bench.node.sender.stopped.is_some());
+    assert!(divided(&bench, 2) && matches!(bench.sent.last(), Some((_, Message::StateWanted))));
+    bench.receive(2, Message::State(ClusterState { replicas: 5, ..state(2, 4) }));
+    assert!(bench.node.sender.stopped.as_ref().is_some_and(|why| why.contains("so keep it")));
     assert!(matches!(bench.write(), Some(Response::Rejected(_))));
 }
 
@@ -547,6 +550,7 @@ fn a_removed_node_that_promised_a_later_epoch_learns_of_its_removal_from_a_major
     bench.node = bench.node.with_decisions(crate::formation::Decisions { promise, ..Default::default() });
     let mut without = state(2, 5);
     without.members.remove(0);
+    without.former.left.push(NodeId(1));
     let placed =
         |m: &MemberRecord| RingMember { id: m.id, weight: 1, zone: m.zone.clone(), dc: m.dc.clone() };
     without.ring = Ring::place(16, 2, &without.members.iter().map(placed).collect::<Vec<_>>(), None).ok();
@@ -598,4 +602,18 @@ fn a_joining_node_takes_over_if_all_other_members_are_gone() {
     bench.run_for(Duration::from_secs(1));
     let state = bench.node.cluster_state().unwrap();
     assert!(state.voters().eq([NodeId(1)]) && !state.is_changing(), "{state:?}");
+}
+
+#[test]
+fn a_node_that_was_forgotten_during_its_drain_keeps_its_data() {
+    for is_forgotten in [false, true] {
+        let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
+        bench.step(Event::Drain);
+        let mut without = state_of(vec![record(2), record(3)], 2, 5);
+        let former = if is_forgotten { &mut without.former.forgotten } else { &mut without.former.left };
+        former.push(NodeId(1));
+        bench.receive(2, Message::State(without));
+        let why = bench.node.sender.stopped.unwrap();
+        assert_eq!(why.contains("its data is on the others"), !is_forgotten, "{why}");
+    }
 }

@@ -158,7 +158,8 @@ async fn serve(
     let watching = tasks::spawn(users_watch::watch_users(server.clone(), sources));
     let announcing = tasks::spawn(health::watch(server.clone()));
     let listening = tasks::spawn(serve_events(server.clone()));
-    if server.config.join.is_empty() {
+    let identity = server.node.store().identity();
+    if server.config.join.is_empty() || identity.alone && identity.cluster != 0 {
         wait_until_formed(&server).await;
     }
     // A client that gets an answer to PING expects its next command to work.

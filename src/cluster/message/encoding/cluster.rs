@@ -6,13 +6,14 @@ use super::proto::{self, wanted_change};
 use crate::causality::ConflictMode;
 use crate::message::{JoinAnswer, WantedChange};
 use crate::ring::Ring;
-use crate::state::{ClusterState, MemberRecord, Resize};
+use crate::state::{ClusterState, FormerMembers, MemberRecord, Resize};
 use crate::store::KeyspaceDefinition;
 use prost::bytes::Bytes;
 
 message!(ClusterState, proto::ClusterState, {
-    cluster, founder, epoch, replicas, partitions, members, keyspaces, ring, other_ring, resize
+    cluster, founder, epoch, replicas, partitions, members, former, keyspaces, ring, other_ring, resize
 }, check: check_state);
+message!(FormerMembers, proto::FormerMembers, { since, left, forgotten });
 message!(MemberRecord, proto::MemberRecord, { id, peer_address, weight, zone, dc });
 message!(KeyspaceDefinition, proto::KeyspaceDefinition, { id, name, mode, replicas });
 message!(Resize, proto::Resize, { keyspace, other_replicas, is_copying, next_mode });

@@ -6,7 +6,7 @@ use crate::message::{Envelope, Message};
 
 message!(Envelope, proto::Envelope, { cluster, from, reply_to, sent_millis, message });
 
-oneof!(Message, proto::envelope::Message, values: [Gossip, Join, Joined, State, Wanted, EarlyPromise],
+oneof!(Message, proto::envelope::Message, values: [Gossip, Join, Joined, State, StateRefused, Wanted, EarlyPromise],
     Notice: proto::Notice { why },
     SealWanted: proto::Nothing {},
     StateKept: proto::StateKept { epoch },

@@ -16,7 +16,7 @@ pub struct Envelope {
     pub sent_millis: u64,
     #[prost(
         oneof = "envelope::Message",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 40, 50, 51"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 45, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 40, 50, 51"
     )]
     pub message: ::core::option::Option<envelope::Message>,
 }
@@ -58,6 +58,8 @@ pub mod envelope {
         StateKept(super::StateKept),
         #[prost(message, tag = "21")]
         StateWanted(super::Nothing),
+        #[prost(message, tag = "45")]
+        StateRefused(super::ClusterState),
         #[prost(message, tag = "22")]
         SealProbe(super::Probe),
         #[prost(message, tag = "23")]
@@ -923,6 +925,17 @@ pub struct ClusterState {
     pub other_ring: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(message, optional, tag = "10")]
     pub resize: ::core::option::Option<Resize>,
+    #[prost(message, optional, tag = "11")]
+    pub former: ::core::option::Option<FormerMembers>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FormerMembers {
+    #[prost(uint64, tag = "1")]
+    pub since: u64,
+    #[prost(fixed64, repeated, tag = "2")]
+    pub left: ::prost::alloc::vec::Vec<u64>,
+    #[prost(fixed64, repeated, tag = "3")]
+    pub forgotten: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberRecord {

@@ -16,7 +16,7 @@ use crate::membership::{
 use crate::message::{EarlyPromise, Envelope, JoinAnswer, Message, QuestionId, Refusal, WantedChange};
 use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request, Response, Version};
 use crate::ring::{Ring, RingMember, Token};
-use crate::state::{ClusterState, MemberRecord, Resize};
+use crate::state::{ClusterState, FormerMembers, MemberRecord, Resize};
 use crate::store::{
     Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId,
     LAST_DEPTH, Page, Proposed, Record, StoreFailure, Vote,
@@ -238,6 +238,7 @@ impl Maker {
             3 => Message::SealWanted,
             4 => Message::State(self.state()),
             5 => Message::StateKept { epoch: self.number() },
+            6 if self.yes() => Message::StateRefused(self.state()),
             6 => Message::StateWanted,
             7 => Message::Read { question, keyspace: self.keyspace(), key: self.key(), bodies: self.yes() },
             8 => Message::ReadAnswer { question, result: self.outcome(Maker::set) },
@@ -588,6 +589,11 @@ impl Maker {
             next_mode: self.yes().then_some(ConflictMode::Linearizable),
         });
         ClusterState {
+            former: FormerMembers {
+                since: self.number(),
+                left: vec![self.node()],
+                forgotten: vec![self.node()],
+            },
             cluster: self.wide(),
             founder: self.node(),
             epoch: self.number(),

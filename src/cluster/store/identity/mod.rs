@@ -162,9 +162,10 @@ impl Identity {
         if !(same_directory && self.clean) {
             self.actor = Actor(next_id(ids));
         }
-        // A copy or a backup may lack writes that were acknowledged as synced, so the store must be rebuilt
-        // unless it is the only member. A crash loses no synced writes, so it needs no rebuild.
-        self.ready &= same_directory || self.alone;
+        // A copy or a backup may lack writes that were acknowledged as synced, so the store must be rebuilt.
+        // Even if it was alone then, the cluster may have grown since. A crash loses no synced writes, so it
+        // needs no rebuild.
+        self.ready &= same_directory;
         if self.vouched {
             self.claim = self.base.saturating_add(seqno);
         }

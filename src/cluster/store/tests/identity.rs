@@ -101,11 +101,11 @@ fn a_copied_directory_has_a_new_actor_and_is_not_ready() {
 }
 
 #[test]
-fn a_copy_of_a_single_node_is_ready() {
+fn a_copy_of_a_single_node_is_known_as_a_copy() {
     let env = SimEnv::new();
     let actor = open(&env, 1).identity().actor;
     let store = open_as(&env, Continuity { fingerprint: 2, boot: 1 }, 2);
-    assert!(store.identity().ready && store.identity().actor != actor);
+    assert!(!store.identity().ready && store.identity().actor != actor, "the cluster may have grown since");
 }
 
 #[test]
