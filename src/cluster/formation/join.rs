@@ -170,7 +170,7 @@ fn restore_identity(
 fn reason_to_refuse(state: &ClusterState, info: &MemberInfo) -> Option<String> {
     let same_id = state.members.iter().find(|m| m.id == info.id && m.peer_address != info.peer)?;
     Some(format!(
-        "the id {} is that of the member at {}: a data directory was copied; start the new node with an empty one",
+        "the id {} is that of the member at {}: a data directory was copied; move the copy away, and start the new node again",
         same_id.id, same_id.peer_address
     ))
 }

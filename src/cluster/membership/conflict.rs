@@ -34,8 +34,8 @@ impl fmt::Display for Conflict {
         write!(
             f,
             "two nodes have the id {}: one at {} (generation {}, incarnation {:016x}) and one at {} (generation {}, \
-             incarnation {:016x}). A directory was copied, or restored from an older copy: stop one of the two, and start \
-             it with an empty directory",
+             incarnation {:016x}). A directory was copied, or restored from an older copy: stop the one that runs on the \
+             copy. Keep both directories until you know which has the newer data",
             known.id,
             known.peer,
             known.generation,

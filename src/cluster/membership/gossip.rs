@@ -114,8 +114,7 @@ impl fmt::Display for GossipError {
             GossipError::OtherCluster { ours, theirs } => write!(
                 f,
                 "this node belongs to the cluster {ours:032x} and the other to {theirs:032x}: a node whose directory \
-                 belongs to one cluster cannot talk to another; check the addresses to join, or start it with an empty \
-                 directory"
+                 belongs to one cluster cannot talk to another; check the addresses to join"
             ),
         }
     }

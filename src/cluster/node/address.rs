@@ -77,7 +77,7 @@ pub(super) fn mismatch_reason(cluster: &Cluster) -> Option<String> {
         "the cluster knows the node {} at {at}, and this one listens at {}: it asks to be known here, and stores and answers nothing \
          until it is. For that a majority of the members has to run, and nothing at {at}. \
          If the directory is a copy of a node's that is gone, say so to the cluster: `esker cluster move {}`; if that node still runs, \
-         start this one with an empty directory",
+         stop this one, which is its copy",
         cluster.view.me, cluster.config.peer_address, cluster.view.me
     ))
 }
@@ -87,7 +87,8 @@ pub(super) fn removal_reason(state: &ClusterState, me: NodeId) -> Option<String>
     (!state.is_member(me)).then(|| {
         format!(
             "this node is no member of the cluster {:032x} any more, which goes on without it: an operator took it out, or it was away \
-             at the first write. Leave it out, or start it with an empty directory and `join`, to make it a new member",
+             at the first write. Its directory may have writes that the cluster lacks, so keep it until you have checked; `esker scan` \
+             reads it. To make the node a new member, move the directory away, and start it with `join`",
             state.cluster
         )
     })

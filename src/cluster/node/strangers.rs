@@ -123,8 +123,8 @@ impl Strangers {
         let (cluster, _, from) = self.claim.as_ref().filter(|(_, at, _)| now < *at + CLAIM_LASTS)?;
         Some(format!(
             "this node is of the cluster {mine:032x}, but the cluster {cluster:032x} has a member at its address. If this node stands for that \
-             member and began a cluster of its own by mistake, save its writes with `esker scan`, and start it with an empty directory and \
-             `--join {from}`. Otherwise remove that member from its cluster, with `esker cluster forget`"
+             member and began a cluster of its own by mistake, move its directory away, and start it with `--join {from}`. Keep \
+             that directory: only it has this node's writes, which `esker scan` reads. Otherwise remove that member from its cluster, with `esker cluster forget`"
         ))
     }
 

@@ -88,7 +88,7 @@ async fn has_keys(server: &Server, name: &str) -> Result<bool, String> {
     let served = server.databases.iter().find(|database| database.name == name);
     if served.is_some_and(|database| matches!(database.keyspace(), ServedKeyspace::Plain(_))) {
         return Err(format!(
-            "the node has a plain keyspace `{name}`, which would hide the restored one; start it with an empty directory"
+            "the node has a plain keyspace `{name}`, which would hide the restored one; restore through a node that has none"
         ));
     }
     if !server.node.view().lists(name) {

@@ -89,7 +89,10 @@ pub enum StartError {
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let StartError::Damaged(what) = self;
-        write!(f, "{what}; restore the data directory from a backup, or empty it and start the node again")
+        write!(
+            f,
+            "{what}; move the data directory away, and keep it: `esker scan` may still read its keys. Then restore a backup, or start a member of a cluster with `join`"
+        )
     }
 }
 
