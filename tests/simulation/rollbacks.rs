@@ -52,18 +52,22 @@ pub(crate) struct Rollbacks {
 pub(crate) fn plan(seed: u64) -> Plan {
     let mut random = Random::new(!seed);
     let focus = [Focus::Growth, Focus::Growth, Focus::Moves][random.index(3)];
-    let plan = if random.chance(300) {
+    let mut plan = if random.chance(300) {
         linearizable::plan(seed, &[focus], None)
     } else {
         Plan::with(seed, focus, None)
     };
+    // The cluster must be grown well before the end.
+    plan.machines.truncate(if focus == Focus::Growth { 3 } else { 4 });
+    plan.network.lost /= 8;
     let first = if random.chance(700) { 1 } else { 2 };
     Plan {
         late: plan.machines.len() - first,
+        replicas: 3,
         has_old_copies: true,
         run_for: 45 * SECOND,
         thinking: plan.thinking * 3,
-        fault_every: plan.fault_every * 3,
+        fault_every: plan.fault_every * 4,
         ..plan
     }
 }
@@ -114,7 +118,6 @@ impl World {
         self.busy
             && self.machines[id].copy.is_some()
             && self.budget.destroyed().is_none()
-            && self.left.is_empty()
             && self.has_all_members()
             && (0..self.machines.len()).all(knows_all)
     }

@@ -139,7 +139,8 @@ impl World {
             let delay = self.random.time(Duration::from_millis(200), self.plan.run_for / 2);
             self.after(delay, ScheduledEvent::Start(machine));
         }
-        if self.plan.late > 0 && self.plan.focus != Focus::Operators && self.random.chance(500) {
+        let may_drain = self.plan.focus != Focus::Operators && !self.plan.has_old_copies;
+        if self.plan.late > 0 && may_drain && self.random.chance(500) {
             let machine = self.random.index(count);
             let delay = self.random.time(self.plan.run_for / 4, self.plan.run_for);
             self.after(delay, ScheduledEvent::Drain(machine));

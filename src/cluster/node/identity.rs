@@ -230,7 +230,7 @@ impl OwnIdentity {
         self.adopt(identity, out);
     }
 
-    /// Checks, after gossip from a member, whether other members remember a higher mark (write counter) than
+    /// Checks, after gossip, whether other members remember a higher mark (write counter) than
     /// this store has. If so, the store is an older copy, and the node takes a new identity and rebuilds.
     pub(super) fn check_remembered_mark(
         &mut self,
@@ -238,7 +238,7 @@ impl OwnIdentity {
         replica: &mut Replica,
         out: &mut Outbox<'_>,
     ) {
-        self.isolated = false;
+        self.isolated &= cluster.peers.heard_from.is_empty();
         let Some(membership) = &cluster.peers.list else { return };
         let (remembered, identity) = (membership.mark(self.stored.node), self.latest().clone());
         if remembered <= identity.claim.max(self.announced) {

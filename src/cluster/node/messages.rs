@@ -253,7 +253,6 @@ impl Node {
         cluster.view.maybe_restarted.remove(&info.id);
         if cluster.view.members.contains_key(&info.id) {
             cluster.peers.heard_from.insert(info.id);
-            self.identity.check_remembered_mark(cluster, &mut self.data.replica, out);
             self.data.compare_clear_digest(gossip, &cluster.view, out);
             let (me, actor) = (cluster.view.me, self.identity.stored.actor);
             let knows = |entry: &Entry| entry.info.id == me && entry.info.incarnation == actor.0;
@@ -261,6 +260,8 @@ impl Node {
                 cluster.peers.reported_epochs.insert(info.id, (info.status.ring_epoch, actor));
             }
         }
+        // The sender may be a member that joined after this directory was copied.
+        self.identity.check_remembered_mark(cluster, &mut self.data.replica, out);
         if info.status.sealed {
             cluster.formation.on_stored_by(
                 info.id,

@@ -617,3 +617,12 @@ fn a_node_that_was_forgotten_during_its_drain_keeps_its_data() {
         assert_eq!(why.contains("its data is on the others"), !is_forgotten, "{why}");
     }
 }
+
+#[test]
+fn a_copy_from_before_the_seal_believes_a_member_that_it_does_not_know() {
+    let unsealed = ClusterState { ring: None, ..state_of(vec![record(1), record(2)], 2, 2) };
+    let mut bench = Bench::start(&SimEnv::new(), &unsealed, 1);
+    bench.receive_gossip(3, current(), &[(1, 1 << 40)], Vec::new());
+    bench.receive(3, Message::State(state(2, 4)));
+    assert!(bench.node.cluster.formation.is_sealed() && !bench.node.data.replica.answers_reads());
+}

@@ -1,11 +1,13 @@
 //! Tests of data directories that were emptied or copied.
 
 use super::cluster::{Cluster, http};
+use super::growing::{joins, wait_until_grown};
 use super::history::History;
 use super::is_full;
 use super::load::Load;
 use super::process::{Addresses, Process};
 use super::reshaping::Sent;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,4 +117,37 @@ fn a_copied_directory_at_another_address_ends_with_a_sentence() {
     load.stop();
     cluster.heal();
     history.check(&cluster);
+}
+
+/// Copies the files of a directory into another one, which keeps its inode and its creation time.
+fn copy_files(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status().unwrap().success());
+}
+
+#[test]
+fn the_first_node_rebuilds_after_a_rollback_to_when_it_was_alone() {
+    let mut cluster = Cluster::start_with(1, &["--conflicts=linearizable"]);
+    let (data, snapshot) = (cluster.nodes[0].data().to_owned(), cluster.scratch.path().join("snapshot"));
+    assert_eq!(cluster.nodes[0].say("SET key old").unwrap().text(), "OK");
+    cluster.nodes[0].kill();
+    copy_files(&data, &snapshot);
+    cluster.restart(0);
+    for name in ["second", "third"] {
+        cluster.nodes.push(Process::start(joins(&cluster, name)));
+    }
+    wait_until_grown(&mut cluster, 3);
+    cluster.nodes[0].until("take a write", |node| node.say("SET key new").unwrap().text() == "OK");
+
+    cluster.nodes[0].kill();
+    assert!(Command::new("find").arg(&data).args(["-mindepth", "1", "-delete"]).status().unwrap().success());
+    copy_files(&snapshot, &data);
+    cluster.nodes[0].settings.join = vec![cluster.nodes[1].settings.addresses.peer];
+    cluster.restart(0);
+    cluster.nodes[0].until("have the new value", |node| {
+        let value = node.say("GET key").unwrap().text();
+        assert_ne!(value, "old", "{}", node.log());
+        value == "new"
+    });
+    wait_until_grown(&mut cluster, 3);
+    assert!(cluster.nodes[0].log().contains("older copy of itself"), "{}", cluster.nodes[0].log());
 }
