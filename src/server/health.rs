@@ -293,18 +293,39 @@ fn differing_keyspaces(server: &Server) -> Vec<Problem> {
     problems
 }
 
-/// Reports the plain keyspaces that this node serves while it is one of several members.
+/// The names of the plain keyspaces that this node serves.
+fn plain_names(server: &Server) -> impl Iterator<Item = &str> {
+    let is_plain = |database: &&Database| matches!(database.keyspace(), ServedKeyspace::Plain(_));
+    server.databases.iter().filter(is_plain).map(|database| database.name.as_str())
+}
+
+/// Reports the plain keyspaces that this node serves while it is one of several members. The others give
+/// different values for their keys, so clients must not be sent here.
 fn plain_keyspaces(server: &Server) -> impl Iterator<Item = Problem> {
     let has_others = server.node.cluster_state().is_some_and(|state| state.members.len() > 1);
-    let is_plain =
-        move |database: &&Database| has_others && matches!(database.keyspace(), ServedKeyspace::Plain(_));
-    server.databases.iter().filter(is_plain).map(|Database { name, .. }| {
+    plain_names(server).filter(move |_| has_others).map(|name| {
         let text = format!(
             "`{name}` is a plain keyspace on this node: its clients do not see the cluster's keys, and their writes have one copy. \
-             Replicate it: `esker cluster adopt {name}`"
+             Replicate it: `esker cluster adopt {name}`. Or take it out of `databases`"
         );
-        Problem::new("plain_keyspace", Severity::Warning, text)
+        Problem::new("plain_keyspace", Severity::NotReady, text)
     })
+}
+
+/// Why this node takes no new member, which would not see the keys of a plain keyspace.
+pub(crate) fn reason_to_refuse_members(server: &Server) -> Option<String> {
+    let name = plain_names(server).next()?;
+    let at = server.addresses.get().map_or_else(String::new, |addresses| format!(" --at {}", addresses.http));
+    Some(format!(
+        "a member takes no other node while its keyspace `{name}` is plain, because only it has those keys. Replicate them \
+         first, on that member: `esker cluster adopt {name}{at}`"
+    ))
+}
+
+/// Tells the node whether it may take new members.
+pub(crate) async fn update_refusal(server: &Server) {
+    let reason = reason_to_refuse_members(server);
+    server.node.call(move |node| node.refuse_members(reason)).await;
 }
 
 /// Announces this server's state to the other members, and logs their problems and each option that differs.
@@ -312,6 +333,7 @@ fn plain_keyspaces(server: &Server) -> impl Iterator<Item = Problem> {
 pub(crate) async fn watch(server: Arc<Server>) {
     let mut logged = Vec::new();
     for look in (0..LOG_EVERY).cycle() {
+        update_refusal(&server).await;
         let bits = announcement(&server, &own_problems(&server));
         let room = room(&server);
         let announce = move |node: &mut Node| {

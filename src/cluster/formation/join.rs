@@ -90,6 +90,10 @@ impl Formation {
     /// Queues the change that adds a member. A node that does not lead passes the request on to the leader,
     /// if the request came from the new node itself.
     fn add_member(&mut self, info: MemberInfo, reply_to: Address, from: NodeId, out: &mut Outbox<'_>) {
+        if self.refusal.is_some() {
+            // The requester has a notice with the reason, and will ask again.
+            return;
+        }
         if self.acts(out.sender.me) {
             let now = out.now.monotonic;
             self.asking.retain(|_, asked| now.saturating_sub(*asked) <= REQUEST_EXPIRY);

@@ -129,6 +129,8 @@ pub(crate) struct Formation {
     founded_at: Option<Duration>,
     /// See [`hold_joins`](Formation::hold_joins).
     joins_from: Duration,
+    /// Why this node takes no new member, if its driver says so.
+    pub(crate) refusal: Option<String>,
     blocked: Blocked,
     leadership: Leadership,
     /// Whether all queued changes must wait for news from other members.

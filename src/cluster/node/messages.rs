@@ -71,7 +71,7 @@ impl Node {
         }
         match &message {
             Message::Join(info) if theirs == 0 && *info.peer == *reply_to => {
-                let why = join_delay_text(&self.seen());
+                let why = cluster.formation.refusal.clone().unwrap_or_else(|| join_delay_text(&self.seen()));
                 send_notice(&reply_to, why, &self.cluster, &mut self.sender.outbox(now, effects));
             }
             // The sender repeats the state.

@@ -109,6 +109,11 @@ impl Node {
         self.cluster.peers.room_bytes = bytes;
     }
 
+    /// Takes no new member while there is a `reason`. Nodes that ask to join wait, and show it.
+    pub fn refuse_members(&mut self, reason: Option<String>) {
+        self.cluster.formation.refusal = reason;
+    }
+
     /// What each other member has [announced](Node::announce). Members that are down or have not been
     /// heard from are left out.
     pub fn announced(&self) -> Vec<(NodeId, u64)> {

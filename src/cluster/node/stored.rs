@@ -62,6 +62,7 @@ impl Node {
         let old = std::mem::replace(self, new);
         self.sender.last_number = old.sender.last_number;
         self.cluster.peers.announced = old.cluster.peers.announced;
+        self.cluster.formation.refusal = old.cluster.formation.refusal;
         self.strangers = old.strangers.after_dissolving(&mut self.cluster);
         let why = "this node joins another cluster; ask again later";
         old.queue.reject_all(why, &mut self.sender.outbox(now, effects));

@@ -177,9 +177,10 @@ pub(super) fn claim(address: &Address, cluster: &Cluster, out: &mut Outbox<'_>) 
     }
 }
 
-/// Tells the node at `to` why it gets no other answer, if this node's cluster has data.
+/// Tells the node at `to` why it gets no other answer, if this node's cluster has data, or it takes no
+/// members.
 pub(super) fn send_notice(to: &Address, why: String, cluster: &Cluster, out: &mut Outbox<'_>) {
-    if cluster.formation.is_sealed() {
+    if cluster.formation.is_sealed() || cluster.formation.refusal.is_some() {
         out.send(to, Message::Notice { why });
     }
 }

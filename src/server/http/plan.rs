@@ -9,6 +9,7 @@ use super::node_state::{cluster_state, member, status};
 use super::operator::is_needed;
 use crate::config::Config;
 use crate::database::{ATOMIC_COMMANDS, TO_LINEARIZABLE};
+use crate::health::reason_to_refuse_members;
 use crate::server::Server;
 use crate::tasks::HTTP_THREADS;
 use esker_cluster::formation::{BYTES_PER_SECOND, NodePlan, Plan, Proposal, partition_sizes};
@@ -95,7 +96,7 @@ fn obstacle(
                 .or_else(|| too_few_copies(state, *node, query))
                 .or_else(|| no_room(server, status, state))
         }
-        Proposal::Join { .. } => up.may_change_members().err(),
+        Proposal::Join { .. } => reason_to_refuse_members(server).or_else(|| up.may_change_members().err()),
         Proposal::Replace(node) => {
             let with = |liveness| status.members.iter().filter(move |member| member.liveness == liveness);
             if with(Liveness::Down).all(|member| member.id != *node) {

@@ -152,6 +152,8 @@ async fn serve(
     let (expired, pages) =
         (server.clone().remove_expired_keys(), crate::keyspaces::collect_pages(server.clone()));
     let sweeping = tasks::spawn(async { _ = tokio::join!(expired, pages) });
+    // This comes before the first request to join can.
+    health::update_refusal(&server).await;
     let (end_peers, peers_end) = oneshot::channel::<()>();
     let peering = tasks::spawn(serve_peers(server.clone(), peer_listener, peers_end));
     let defining = tasks::spawn(define_databases(server.clone()));

@@ -180,14 +180,14 @@ fn flushed_keys_do_not_return_with_an_absent_node() {
 fn a_plain_keyspace_is_reported_by_its_node_only_and_scans_survive_a_restart() {
     let mut cluster = Cluster::start_at(3, |scratch, number| {
         let data = scratch.join(format!("node{number}"));
-        if number == 0 {
+        if number == 2 {
             let db = esker::Db::open(&data).unwrap();
             (0..300).for_each(|n| db.put(format!("a:common:beginning:{n}"), "v").unwrap());
             db.close().unwrap();
         }
         Settings::new(data)
     });
-    let node = &cluster.nodes[0];
+    let node = &cluster.nodes[2];
     assert_eq!(slots(node), [(0, 16383, vec![port(node)])]);
     assert_eq!(node.say("CLUSTER NODES").unwrap().text().lines().count(), 1);
     assert_eq!(info(node, "cluster_state").as_deref(), Some("ok"));
@@ -200,10 +200,10 @@ fn a_plain_keyspace_is_reported_by_its_node_only_and_scans_survive_a_restart() {
     };
     assert!(keys.iter().any(|key| key.text() == "a:common:beginning:7"));
     let (next, mut seen) = page(&mut node.connect().unwrap(), "0", "COUNT 100");
-    cluster.restart(0);
-    let (next, more) = page(&mut cluster.nodes[0].connect().unwrap(), &next, "COUNT 100");
+    cluster.restart(2);
+    let (next, more) = page(&mut cluster.nodes[2].connect().unwrap(), &next, "COUNT 100");
     seen.extend(more);
-    let (next, more) = page(&mut cluster.nodes[0].connect().unwrap(), &next, "COUNT 100");
+    let (next, more) = page(&mut cluster.nodes[2].connect().unwrap(), &next, "COUNT 100");
     seen.extend(more);
     assert_eq!((next.as_str(), seen.len()), ("0", 300));
     assert_eq!(seen.into_iter().collect::<BTreeSet<_>>().len(), 300);

@@ -105,12 +105,11 @@ fn a_loaded_directory_becomes_part_of_the_cluster() {
     assert_eq!(first.ask(&["SET", "d", "4"]), "+OK");
     assert_eq!(first.ask(&["SET", "e", "5", "EX", "1000"]), "+OK");
 
-    let nodes = three(&scratch, first);
-    let refused = esker(&["cluster", "drain", "--at", &nodes[0].http]);
-    assert!(refused.sentence(2).contains("only this node has the plain keyspace `default`"));
-    let ended = adopt(&nodes[0], &["default", "--json"]);
+    let ended = adopt(&first, &["default", "--json"]);
     assert_eq!(ended.json(0), serde_json::json!({ "keyspace": "default", "pairs": 5 }));
+    let nodes = three(&scratch, first);
     for node in &nodes {
+        node.until(|status| status["ready"] == true);
         assert_eq!(node.ask(&["GET", "b"]), "two\twords");
         assert_eq!(node.ask(&["GET", "d"]), "4");
         assert_ne!(node.ask(&["TTL", "e"]), ":-1");
