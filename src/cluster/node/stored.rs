@@ -3,6 +3,7 @@
 use super::Node;
 use super::address::{mismatch_reason, removal_reason};
 use super::identity::is_ready;
+use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::event::{Effect, Moment, Notice, Ticket};
 use crate::formation::StateUpdate;
@@ -145,9 +146,15 @@ impl Node {
 
     pub(super) fn update_view(&mut self) {
         let before = self.cluster.view.epoch;
+        let joins = |view: &ClusterView| view.joining == Some(view.me);
+        let was_joining = joins(&self.cluster.view);
         self.cluster.update_view(&self.data.replica, self.identity.stored.empty);
         if self.cluster.view.epoch != before {
             self.ring_change.last_old_task = self.data.coordinator.last_task();
+        }
+        if was_joining && !joins(&self.cluster.view) {
+            // Only a directory from during the join can still be copying. A member must read more sources.
+            self.data.copying.rebuild = None;
         }
     }
 

@@ -626,3 +626,17 @@ fn a_copy_from_before_the_seal_believes_a_member_that_it_does_not_know() {
     bench.receive(3, Message::State(state(2, 4)));
     assert!(bench.node.cluster.formation.is_sealed() && !bench.node.data.replica.answers_reads());
 }
+
+#[test]
+fn a_copy_from_during_its_join_rebuilds_as_the_member_that_it_has_become() {
+    let joining = ClusterState { ring: state_of(vec![record(2), record(3)], 2, 4).ring, ..state(2, 4) };
+    let mut bench = Bench::start(&SimEnv::new(), &joining, 1);
+    let has_said = |bench: &Bench, words: &str| format!("{:?}", bench.notices).contains(words);
+    for member in [2, 3] {
+        bench.receive_gossip(member, Status { ring_epoch: 5, ..current() }, &[(1, 1 << 40)], Vec::new());
+    }
+    bench.run_for(Duration::from_millis(100));
+    assert!(has_said(&bench, "this node joins") && !has_said(&bench, "this store lost data"));
+    bench.receive(2, Message::State(state(2, 5)));
+    assert!(has_said(&bench, "this store lost data"));
+}
