@@ -26,7 +26,7 @@ impl Node {
     pub(super) fn screen_for_old_copies(
         &mut self,
         now: Moment,
-        Envelope { cluster, from, reply_to, message }: &Envelope,
+        Envelope { cluster, from, reply_to, message, .. }: &Envelope,
         effects: &mut Vec<Effect>,
     ) -> Screened {
         let (formation, me) = (&mut self.cluster.formation, self.sender.me);
