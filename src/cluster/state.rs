@@ -55,8 +55,8 @@ pub enum Reshaping {
     Resizes(Resize),
 }
 
-/// The nodes that are no members any more. They tell a descendant of a state from an old copy that has gone on
-/// by itself.
+/// The nodes that are no members any more. They tell a descendant of a state from an old copy that has gone
+/// on by itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FormerMembers {
     /// The sets lack the nodes that were removed up to this epoch, by a release that kept no record.

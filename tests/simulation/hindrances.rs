@@ -1,5 +1,5 @@
-//! A change of the ring meets a hindrance that lasts: full disks, a hung disk, slow links, or the largest keys
-//! that the limits allow.
+//! A change of the ring meets a hindrance that lasts: full disks, a hung disk, slow links, or the largest
+//! keys that the limits allow.
 //!
 //! The change must end in spite of it. Only if it needs a disk that is full or hung may it wait, and then the
 //! nodes must report that. It ends once the hindrance does. Whenever it has ended, a quorum of the new
@@ -408,8 +408,8 @@ impl World {
         Planted { key, set: all }
     }
 
-    /// Leaves keys as they are after writes at ANY, while a replica had a full disk: only a fallback has them.
-    /// That is not the machine `subject`, which may lose its disk.
+    /// Leaves keys as they are after writes at ANY, while a replica had a full disk: only a fallback has
+    /// them. That is not the machine `subject`, which may lose its disk.
     fn plant_hints(&mut self, hindrance: Hindrance, subject: MachineId) -> Vec<Planted> {
         let mut planted = Vec::new();
         if hindrance != Hindrance::FullDisks || self.plan.is_linearizable() {

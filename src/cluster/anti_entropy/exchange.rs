@@ -6,8 +6,8 @@ use crate::store::KeyspaceId;
 use crate::tree::CollectTree;
 use std::collections::BTreeSet;
 
-/// One thorough comparison of each keyspace with each other member. Afterwards both sides have all that either
-/// had when the exchange began. Each one that has succeeded counts, however often others fail.
+/// One thorough comparison of each keyspace with each other member. Afterwards both sides have all that
+/// either had when the exchange began. Each one that has succeeded counts, however often others fail.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
     /// The comparisons that have not succeeded yet.

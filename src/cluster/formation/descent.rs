@@ -5,8 +5,8 @@
 //! pass those of the real cluster.
 //!
 //! Such a state gives itself away, because it has never heard of the members that joined after the copy was
-//! made. A state remembers its [former members](crate::FormerMembers), so a true descendant accounts for every voter
-//! of its ancestors. A node adopts no other state, whatever its epoch.
+//! made. A state remembers its [former members](crate::FormerMembers), so a true descendant accounts for
+//! every voter of its ancestors. A node adopts no other state, whatever its epoch.
 
 use super::Formation;
 use super::state_change::StateChange;

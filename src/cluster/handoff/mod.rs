@@ -131,8 +131,8 @@ enum Route {
 /// Decides where a hint goes, now that the ring may have changed.
 ///
 /// A change has carried all records of the old replicas to the new ones. So a marker is void once its holder
-/// or its target has given the key up. But a fallback's copy may be the only one of a write. If its target has
-/// given the key up, another replica gets it.
+/// or its target has given the key up. But a fallback's copy may be the only one of a write. If its target
+/// has given the key up, another replica gets it.
 fn route(Hint { key: HintKey { target, keyspace, key }, set, copy, .. }: &Hint, view: &ClusterView) -> Route {
     let is_placed = view.ring.is_some() && view.keyspace(*keyspace).is_some();
     let gave_up = |node| has_left(node, view) || is_placed && !view.is_replica(*keyspace, key, node);

@@ -96,7 +96,8 @@ impl Data {
         self.handoff.tick(view, out);
         self.handoff.report_delivered(out);
         if !stops && is_in_place(cluster) {
-            // A node settles even before it has all its data, so that it learns early which period is settled.
+            // A node settles even before it has all its data, so that it learns early which period is
+            // settled.
             if self.replica.read_only.is_none() && self.settling.tick_clocks(&mut cluster.clocks, view, out) {
                 self.settling.tick(cluster.reached_millis(), config, &mut self.anti_entropy, view, out);
             }

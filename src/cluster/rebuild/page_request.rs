@@ -1,9 +1,9 @@
 //! [`PageRequest`]: a request for a page, until it is answered.
 //!
 //! No timeout tells a lost page from a long value on a slow link. To ask again would put a second page behind
-//! the first, and then a third. So an overdue request is followed by a *probe*: a request for no leaves, whose
-//! answer queues behind the page. Only if that arrives first is the request repeated. It keeps its number, so
-//! that a page from a slow disk still counts.
+//! the first, and then a third. So an overdue request is followed by a *probe*: a request for no leaves,
+//! whose answer queues behind the page. Only if that arrives first is the request repeated. It keeps its
+//! number, so that a page from a slow disk still counts.
 
 use crate::component::Component;
 use crate::id::Address;

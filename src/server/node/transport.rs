@@ -72,8 +72,8 @@ const CONNECT: Duration = Duration::from_secs(1);
 /// because the machine may be busy, and losing a connection is worse than noticing late.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(5);
-/// On a slow link, a ping waits behind what the system has buffered of a long message, and so would break each
-/// connection that carries it. So the timeout doubles, up to this, while the node takes new connections.
+/// On a slow link, a ping waits behind what the system has buffered of a long message, and so would break
+/// each connection that carries it. So the timeout doubles, up to this, while the node takes new connections.
 const LONGEST_PATIENCE: Duration = Duration::from_secs(320);
 /// How long a stopping node waits for its last messages to be sent.
 const FLUSH_WAIT: Duration = Duration::from_millis(300);

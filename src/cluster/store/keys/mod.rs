@@ -158,8 +158,8 @@ impl Records {
     }
 
     /// Checks a write with the context `seen` in causal mode. Fails if the write would leave too many
-    /// siblings, or too many bytes in them. Also fails if `seen` has an exception (a write that the client has
-    /// not seen) that this store does not know.
+    /// siblings, or too many bytes in them. Also fails if `seen` has an exception (a write that the client
+    /// has not seen) that this store does not know.
     pub(crate) fn check_siblings(
         &self,
         set: &SiblingSet,
@@ -240,9 +240,9 @@ impl Records {
         commit
     }
 
-    /// Like [`write`](Self::write), for what other replicas have taken already. That cannot be refused for its
-    /// size: siblings add up, and other stores may have more memory. What is too large for the log becomes
-    /// tables.
+    /// Like [`write`](Self::write), for what other replicas have taken already. That cannot be refused for
+    /// its size: siblings add up, and other stores may have more memory. What is too large for the log
+    /// becomes tables.
     pub(crate) fn write_joined(
         &self,
         replicated: &ReplicatedKeyspace,

@@ -7,12 +7,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 #[test]
 fn options_that_differ_from_the_cluster_are_reported_and_stop_no_restart() {
-    let mut cluster = Cluster::start(2);
+    let mut cluster = Cluster::start_with(2, &["--cluster-secret=ours"]);
     cluster.nodes[0].say("SET a b").unwrap();
     cluster.heal();
     let options =
         "--password secret --zone other --replicas 5 --conflicts last_write_wins --max-pair-bytes 2MiB";
-    cluster.nodes[1].settings.flags = options.split(' ').map(str::to_owned).collect();
+    cluster.nodes[1].settings.flags.extend(options.split(' ').map(str::to_owned));
     cluster.restart(1);
     let own =
         ["`zone` is other, but the cluster goes by z1", "`replicas` is 5", "`conflicts` is last_write_wins"];

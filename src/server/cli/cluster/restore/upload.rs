@@ -84,8 +84,8 @@ impl Upload {
         }
     }
 
-    /// Removes and reports the values of `pair` that exceed a fixed limit (key length, number or size of siblings),
-    /// so that they do not stop the restore of the other keys. Returns `None` if no value is left.
+    /// Removes and reports the values of `pair` that exceed a fixed limit (key length, number or size of
+    /// siblings), so that they do not stop the restore of the other keys. Returns `None` if no value is left.
     fn within_limits(&mut self, keyspace: &str, mut pair: Pair) -> Option<Pair> {
         let (all, taken) = (pair.values.len(), siblings_taken(&pair));
         let (excess, what) = if pair.key.len() > MAX_USER_KEY_LEN {
