@@ -157,7 +157,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/cluster/node",
         "forwarded journals peers < absence other_states < cluster < address copying departure forget identity < \
-         data stored strangers < stalls < queue report ring_change < messages operator",
+         data stored strangers < stalls < queue report ring_change < old_copies < messages operator",
     ),
     (
         "src/cluster/anti_entropy",
@@ -178,8 +178,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/coordinator/proposer", "intent < lead < early_promises < queues"),
     (
         "src/cluster/formation",
-        "kept other_states spared < resizing shrinking < state_change < address_changes bootstrap growth join \
-         leadership < lost < next_epoch < plan < room",
+        "kept other_states spared < resizing shrinking < state_change < address_changes bootstrap descent growth join \
+         leadership listening < lost < next_epoch < plan < room",
     ),
     (
         "src/cluster/membership",
