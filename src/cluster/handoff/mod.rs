@@ -121,6 +121,7 @@ fn has_left(node: NodeId, view: &ClusterView) -> bool {
 }
 
 /// What happens with a listed hint.
+#[derive(Debug, PartialEq)]
 enum Route {
     Send(NodeId, SiblingSet),
     Drop,
@@ -422,4 +423,52 @@ fn as_new_write(question: QuestionId, hint: &HintKey, set: &SiblingSet, view: &C
         timeout: ANSWER_TIMEOUT,
     };
     Message::Forward { question, life: view.generation(hint.target).unwrap_or_default(), request }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::{Actor, ConflictMode, Dot, VectorClock};
+    use crate::cluster_view::MemberView;
+    use crate::ring::{Ring, RingMember};
+    use crate::store::KeyspaceDefinition;
+
+    /// The view of node 3 while node `owner` has the only copy of all keys.
+    fn view(owner: u64) -> ClusterView {
+        let entry = |node: u64| MemberView {
+            address: format!("host-{node}:7000").as_str().into(),
+            dc: "dc1".to_owned(),
+            generation: None,
+            epoch: None,
+            alive: true,
+            ready: true,
+            writable: true,
+            empty: false,
+            periods: None,
+        };
+        let owner = RingMember { id: NodeId(owner), weight: 1, zone: "z1".to_owned(), dc: "dc1".to_owned() };
+        let (name, mode) = ("k".to_owned(), ConflictMode::Causal);
+        ClusterView {
+            me: NodeId(3),
+            members: (1..=3).map(|node| (NodeId(node), entry(node))).collect(),
+            ring: Ring::place(16, 1, &[owner], None).ok(),
+            keyspaces: vec![KeyspaceDefinition { id: KeyspaceId(0), name, mode, replicas: 1 }],
+            ..ClusterView::default()
+        }
+    }
+
+    #[test]
+    fn the_copy_of_a_fallback_waits_while_its_key_moves_and_then_follows_it() {
+        let write = Sibling::tombstone(Dot { actor: Actor(1), counter: 1 });
+        let copy = SiblingSet::from_parts(VectorClock::new(), vec![write]);
+        let key = HintKey { target: NodeId(1), keyspace: KeyspaceId(0), key: "k".into() };
+        let hint = Hint { key, stamp: 1, set: copy.clone(), copy: copy.clone() };
+        assert_eq!(route(&hint, &view(1)), Route::Send(NodeId(1), copy.clone()));
+        assert_eq!(route(&hint, &ClusterView { other_ring: view(1).ring, ..view(2) }), Route::Keep);
+        assert_eq!(route(&hint, &view(2)), Route::Send(NodeId(2), copy));
+
+        // Node 3 has no record of the key any more, but its watermark would say that all old values are gone.
+        let marker = Hint { copy: SiblingSet::new(), ..hint };
+        assert_eq!(route(&marker, &view(1)), Route::Drop);
+    }
 }
