@@ -159,10 +159,7 @@ const FLOORS: &[(&str, &str)] = &[
         "forwarded journals peers < absence other_states < cluster < address copying departure forget identity < \
          data stored strangers < stalls < queue report ring_change < old_copies < messages operator",
     ),
-    (
-        "src/cluster/anti_entropy",
-        "exchange given_up inquiries late_answers transfers verification < comparison",
-    ),
+    ("src/cluster/anti_entropy", "exchange given_up inquiries transfers verification < comparison"),
     (
         "src/cluster/causality",
         "dot hybrid_clock < period sibling vector_clock < context shift < sibling_set < overwrite rewrite",

@@ -7,6 +7,7 @@
 
 use crate::history::{Loss, MachineId};
 use crate::linearizable;
+use crate::machine::Hang;
 use crate::plan::{Focus, Plan};
 use crate::schedule::PATIENCE;
 use crate::trace::TraceMode;
@@ -185,11 +186,14 @@ impl World {
             (Hindrance::FullDisks, ..) | (_, _, 1) => vec![other],
             _ => vec![subject],
         };
+        let is_drain = change == RingChange::Drain;
+        let hang =
+            if is_drain == (self.plan.seed / 16).is_multiple_of(2) { Hang::AllCalls } else { Hang::Syncs };
         for &id in &hindered {
             let machine = &mut self.machines[id];
             match hindrance {
                 Hindrance::FullDisks => machine.fill_disk(&mut self.random),
-                Hindrance::HungDisk => machine.has_hung_disk = true,
+                Hindrance::HungDisk => machine.hang = Some(hang),
                 Hindrance::SlowLinks => self.network.slow_down(id, count, SLOW_RATE),
                 Hindrance::LargestKeys => {}
             }
@@ -201,7 +205,7 @@ impl World {
         self.network.heal();
         for id in 0..self.machines.len() {
             self.machines[id].enlarge_disk();
-            self.machines[id].has_hung_disk = false;
+            self.machines[id].hang = None;
             for event in std::mem::take(&mut self.machines[id].hung_work) {
                 self.after(Duration::ZERO, event);
             }

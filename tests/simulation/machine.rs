@@ -68,6 +68,14 @@ pub(crate) struct Pending {
     pub(crate) synced: bool,
 }
 
+/// The calls to a hung disk that do not return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hang {
+    /// Those that make writes durable. The system's cache serves the others.
+    Syncs,
+    AllCalls,
+}
+
 /// A disk, a clock, and possibly a process.
 pub(crate) struct Machine {
     pub(crate) id: MachineId,
@@ -96,8 +104,8 @@ pub(crate) struct Machine {
     pub(crate) resumed_at: Duration,
     /// The factor by which calls to the disk are slowed down.
     pub(crate) slowness: u32,
-    /// Whether calls to the disk do not return.
-    pub(crate) has_hung_disk: bool,
+    /// The calls to its disk that do not return.
+    pub(crate) hang: Option<Hang>,
     /// The events that wait for the disk meanwhile.
     pub(crate) hung_work: Vec<ScheduledEvent>,
     /// An older copy of the directory, and when it was made.
@@ -154,7 +162,7 @@ impl Machine {
             started_at: Duration::ZERO,
             paused_until: Duration::ZERO,
             resumed_at: Duration::ZERO,
-            has_hung_disk: false,
+            hang: None,
             hung_work: Vec::new(),
             copy: None,
             restored: false,

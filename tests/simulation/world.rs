@@ -9,7 +9,7 @@ use crate::collections::CollectionClients;
 use crate::faults::FaultEnd;
 use crate::history::{History, KeyFacts, KeyIndex, MachineId, OpId, Violation};
 use crate::leases::Leases;
-use crate::machine::Machine;
+use crate::machine::{Hang, Machine};
 use crate::network::Network;
 use crate::outage::Outage;
 use crate::plan::{Focus, Plan};
@@ -110,12 +110,15 @@ impl ScheduledEvent {
         }
     }
 
-    /// The machine whose disk the event needs.
-    fn disk(&self) -> Option<MachineId> {
-        match self {
-            ScheduledEvent::Ingest { machine, .. }
-            | ScheduledEvent::Run { machine, .. }
-            | ScheduledEvent::Background { machine, .. } => Some(*machine),
+    /// The machine whose hung disk holds the event up, if any.
+    fn hung_at(&self, machines: &[Machine]) -> Option<MachineId> {
+        match *self {
+            ScheduledEvent::Ingest { machine, .. } | ScheduledEvent::Background { machine, .. } => {
+                machines[machine].hang.is_some().then_some(machine)
+            }
+            ScheduledEvent::Run { machine, .. } => {
+                (machines[machine].hang == Some(Hang::AllCalls)).then_some(machine)
+            }
             _ => None,
         }
     }
@@ -245,7 +248,7 @@ impl World {
                     continue;
                 }
             }
-            if let Some(machine) = happening.disk().filter(|id| self.machines[*id].has_hung_disk) {
+            if let Some(machine) = happening.hung_at(&self.machines) {
                 self.machines[machine].hung_work.push(happening);
                 continue;
             }

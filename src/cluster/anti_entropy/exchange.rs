@@ -4,7 +4,7 @@ use crate::cluster_view::ClusterView;
 use crate::id::NodeId;
 use crate::store::KeyspaceId;
 use crate::tree::CollectTree;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One thorough comparison of each keyspace with each other member. Afterwards both sides have all that
 /// either had when the exchange began. Each one that has succeeded counts, however often others fail.
@@ -14,8 +14,10 @@ pub(crate) struct Exchange {
     owed: BTreeSet<(NodeId, KeyspaceId)>,
     /// The members that may refuse what they lack.
     spared: BTreeSet<NodeId>,
-    /// The comparisons that have gone through all their keys in vain. To repeat them is no progress.
-    repeated: BTreeSet<(NodeId, KeyspaceId)>,
+    /// The fewest leaves that have differed in an attempt at each.
+    fewest: BTreeMap<(NodeId, KeyspaceId), usize>,
+    /// Whether the running attempt has as much to do as an earlier one. Its steps are no progress then.
+    repeats: bool,
     steps: u64,
 }
 
@@ -33,23 +35,23 @@ impl Exchange {
     pub(super) fn on_compared(&mut self, subject: (NodeId, KeyspaceId), refusing: &BTreeSet<NodeId>) {
         if refusing.is_subset(&self.spared) {
             self.steps += u64::from(self.owed.remove(&subject));
-        } else {
-            self.on_failed(subject);
         }
     }
 
-    /// Records a comparison in which the exchange of a key has failed.
-    pub(super) fn on_failed(&mut self, subject: (NodeId, KeyspaceId)) {
-        self.repeated.insert(subject);
+    /// Records that an attempt at a comparison has found so many `leaves` to examine.
+    pub(super) fn on_differing(&mut self, subject: (NodeId, KeyspaceId), leaves: usize) {
+        let fewest = self.fewest.entry(subject).or_insert(usize::MAX);
+        self.repeats = leaves >= *fewest;
+        *fewest = leaves.min(*fewest);
     }
 
-    /// Records that a comparison has listed keys, or exchanged one.
+    /// Records that it has listed keys, or exchanged one.
     pub(super) fn on_step(&mut self, subject: (NodeId, KeyspaceId)) {
-        self.steps += u64::from(self.owes(subject) && !self.repeated.contains(&subject));
+        self.steps += u64::from(self.owes(subject) && !self.repeats);
     }
 
-    /// Records work outside the comparisons that they may depend on.
-    pub(super) fn on_other_step(&mut self) {
+    /// Records a step of recomputing digests, for which the comparisons wait.
+    pub(super) fn on_recount(&mut self) {
         self.steps += u64::from(!self.owed.is_empty());
     }
 

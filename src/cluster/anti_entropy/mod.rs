@@ -24,7 +24,6 @@
 //! | `mod` | rounds |
 //! | `comparison` | the comparison of one keyspace with one replica |
 //! | `transfers` | the exchange of keys |
-//! | `late_answers` | keys that arrive after their comparison was given up |
 //! | `exchange` | the comparisons that a change of the ring waits for |
 //! | `given_up` | the removal of partitions that moved to other nodes |
 //! | `inquiries` | whether a damaged table may be given up |
@@ -34,7 +33,6 @@ mod comparison;
 mod exchange;
 mod given_up;
 mod inquiries;
-mod late_answers;
 mod transfers;
 mod verification;
 
@@ -53,7 +51,6 @@ use comparison::{Comparison, Progress, WantedCopy};
 use exchange::Exchange;
 use given_up::GivenUp;
 use inquiries::Inquiries;
-use late_answers::LateAnswers;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use transfers::Transfers;
@@ -141,7 +138,6 @@ pub(crate) struct AntiEntropy {
     /// The comparisons that remain in this round, each as a replica and a keyspace.
     remaining: VecDeque<(NodeId, KeyspaceId)>,
     comparison: Option<Comparison>,
-    late_answers: LateAnswers,
     pub(crate) exchange: Exchange,
     suspects: BTreeMap<(NodeId, KeyspaceId), BTreeMap<u16, Suspect>>,
     /// Whether leaves were examined in this round.
@@ -234,15 +230,7 @@ impl AntiEntropy {
 
     /// Lets a new round begin at once.
     fn start_over(&mut self) {
-        self.give_up_comparison();
-        (self.in_round, self.next_round) = (false, Duration::ZERO);
-    }
-
-    fn give_up_comparison(&mut self) {
-        if let Some(comparison) = self.comparison.take() {
-            self.late_answers.expect(comparison.subject().1, comparison.transfers().unanswered());
-            self.failed = true;
-        }
+        (self.in_round, self.comparison, self.next_round) = (false, None, Duration::ZERO);
     }
 
     /// Whether somebody waits for this comparison. It then examines every leaf that differs.
@@ -302,9 +290,8 @@ impl AntiEntropy {
         if self.next_removal.take_if(|at| out.now.monotonic >= *at).is_some() {
             remove_ended(out);
         }
-        if self.comparison.as_ref().is_some_and(|comparison| comparison.is_stuck(view, out.now.monotonic)) {
-            self.give_up_comparison();
-        }
+        self.failed |=
+            self.comparison.take_if(|comparison| comparison.is_stuck(view, out.now.monotonic)).is_some();
         if self.comparison.is_some() || self.wanted_copy.is_some() {
             return;
         }
@@ -419,6 +406,7 @@ impl AntiEntropy {
                 if let Some(verification) = &mut self.verification {
                     verification.compared(subject, found.keys().copied());
                 }
+                self.exchange.on_differing(subject, found.len());
                 let suspects = self.suspects.entry(subject).or_default();
                 let leaves = if is_awaited { found.into_keys().collect() } else { judge(suspects, found) };
                 self.examined |= !leaves.is_empty();
@@ -451,12 +439,7 @@ impl AntiEntropy {
         }
         match progress {
             Progress::Waiting | Progress::Leaves(_) => {}
-            Progress::Failed => {
-                if comparison.transfers().has_failed {
-                    self.exchange.on_failed(subject);
-                }
-                self.give_up_comparison();
-            }
+            Progress::Failed => (self.comparison, self.failed) = (None, true),
             Progress::Done | Progress::Refused => {
                 let Transfers { refusing, read_only, .. } = comparison.transfers();
                 self.exchange.on_compared(subject, refusing);
@@ -517,10 +500,6 @@ impl AntiEntropy {
         if self.inquiries.on_answer(&answer, view, out) {
             return Vec::new();
         }
-        if self.late_answers.on_answer(&answer, out) {
-            self.exchange.on_other_step();
-            return Vec::new();
-        }
         let Some(comparison) = &mut self.comparison else { return Vec::new() };
         if matches!(
             answer,
@@ -536,7 +515,7 @@ impl AntiEntropy {
     pub(crate) fn on_connection_lost(&mut self, address: &Address, view: &ClusterView) {
         let peer = self.comparison.as_ref().map(|comparison| comparison.subject().0);
         if peer.is_some_and(|peer| view.address(peer) == Some(address)) {
-            self.give_up_comparison();
+            (self.comparison, self.failed) = (None, true);
         }
     }
 
@@ -566,7 +545,7 @@ impl AntiEntropy {
     fn on_recounted(&mut self, outcome: &StoreOutcome, out: &Outbox<'_>) {
         let Some(recount) = &mut self.recount else { return };
         self.counters.recounts += 1;
-        self.exchange.on_other_step();
+        self.exchange.on_recount();
         let now = out.now.monotonic;
         recount.ticket = None;
         recount.next_at = now + (now - recount.asked_at) * (RECOUNT_SHARE - 1);

@@ -129,11 +129,6 @@ impl Transfers {
         Some(self.window.records()).filter(|&window| self.waiting.len() < window)
     }
 
-    /// The questions of the keys that are on their way.
-    pub(super) fn unanswered(&self) -> impl Iterator<Item = QuestionId> {
-        self.sent.keys().chain(self.fetching.keys()).copied()
-    }
-
     fn in_progress(&self) -> usize {
         self.reading.len() + self.sent.len() + self.fetching.len() + self.checking.len()
     }
