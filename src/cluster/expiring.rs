@@ -3,6 +3,7 @@
 //! A machine whose clocks have all stood still cannot notice that by itself, and sets expiries that are too
 //! early. It learns of it from the answers to such a write, and must not acknowledge the write then.
 
+use crate::clocks::TimeOfDay;
 use crate::event::RequestId;
 use crate::request::Response;
 use std::collections::BTreeSet;
@@ -30,7 +31,7 @@ impl ExpiringWrites {
         let is_distrusted = self.distrusted.remove(&id);
         match response {
             Response::Written { acks, .. } if is_distrusted => {
-                let why = "the time of this node was behind, so the value may expire early".to_owned();
+                let why = TimeOfDay::WAS_BEHIND.to_owned();
                 Response::Unknown { acks, why }
             }
             response => response,

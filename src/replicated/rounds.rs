@@ -12,6 +12,7 @@ use crate::carried::{Carrier, found_done, lost};
 use crate::env::Env;
 use crate::receipt::{Receipts, was_done};
 use esker::Slice;
+use esker_cluster::TimeOfDay;
 use esker_cluster::consensus::{Group, MAX_KEYS};
 use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Response, Version};
 use esker_cluster::store::{Change, KeyspaceId};
@@ -20,6 +21,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 use tokio::sync::{Mutex as FairLock, OwnedMutexGuard, oneshot};
 
 /// Commands share a round only up to this many bytes of new values.
@@ -48,6 +50,12 @@ impl Entry {
     pub(crate) fn values(&self) -> impl Iterator<Item = &Slice> {
         let new = if let Some(Change::Put { value, .. }) = &self.change { Some(value) } else { None };
         self.held.iter().map(|held| &held.value).chain(new)
+    }
+
+    /// Whether the change gives the key an expiry that it did not have.
+    fn sets_expiry(&self) -> bool {
+        let Some(Change::Put { expires_at: Some(new), .. }) = &self.change else { return false };
+        self.held.as_ref().and_then(|held| held.expires_at) != Some(*new)
     }
 }
 
@@ -166,6 +174,24 @@ async fn outcome_of(
     response
 }
 
+/// The node's time may gain this much on its monotonic clock during a round. More shows that it was behind.
+const LEAP: Duration = Duration::from_secs(3);
+
+/// Awaits the `outcome` of a round that sets an expiry. If the node's time turns out to have been behind, the
+/// node does not acknowledge the write. A receipt must not turn that into a success.
+async fn unless_early<E: Env>(env: &E, outcome: impl Future<Output = Response>) -> Response {
+    let began = E::now();
+    let began_ms = env.now_ms();
+    let response = outcome.await;
+    let passed = Duration::from_millis(env.now_ms().saturating_sub(began_ms));
+    match response {
+        Response::Written { acks, .. } if passed > E::now() - began + LEAP => {
+            Response::Unknown { acks, why: TimeOfDay::WAS_BEHIND.to_owned() }
+        }
+        response => response,
+    }
+}
+
 /// Sends a round, and tells its members the verdict.
 pub(crate) async fn send_round(
     round: &mut HeldRound,
@@ -180,7 +206,9 @@ pub(crate) async fn send_round(
     let writes = entries.values().any(|entry| entry.change.is_some());
     let losses = if writes { losses } else { 0 };
     let receipts = (!is_private).then_some(receipts);
-    let response = outcome_of(&entries, receipt, losses, env, receipts, keyspace).await;
+    let may_end_early = receipt.is_some() && entries.values().any(Entry::sets_expiry);
+    let outcome = outcome_of(&entries, receipt, losses, env, receipts, keyspace);
+    let response = if may_end_early { unless_early(env, outcome).await } else { outcome.await };
     let is_shared = members.len() > 1;
     if let Response::Scanned { pairs, .. } = &response {
         let known: Known =
@@ -244,5 +272,46 @@ impl Rounds {
     /// Whether a write of the group is under way, so that another could share a round.
     pub fn is_in_use(&self, group: &Group) -> bool {
         self.table().locks.get(group).is_some_and(|lock| lock.strong_count() > 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use esker_cluster::store::Store;
+    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::time::Instant;
+
+    /// A node of which only the time is used.
+    struct Clock(AtomicU64);
+
+    #[rustfmt::skip]
+    #[allow(unreachable_code, reason = "the cast names the type")]
+    impl Env for Clock {
+        fn now_ms(&self) -> u64 { self.0.load(Ordering::Relaxed) }
+        fn now() -> Instant { Instant::now() }
+        fn store(&self) -> impl std::ops::Deref<Target = Store> { unreachable!() as &Store }
+        fn timeout(&self) -> Duration { unreachable!() }
+        async fn ask(&self, _: KeyspaceId, _: Operation, _: Duration) -> Response { unreachable!() }
+        async fn sleep_until(_: Instant) { unreachable!() }
+        fn spawn(_: impl Future<Output = ()> + Send + 'static) { unreachable!() }
+    }
+
+    #[test]
+    fn a_receipt_confirms_no_expiry_that_was_set_by_a_time_that_was_behind() {
+        for (leap_millis, is_confirmed) in [(2_000, true), (3_600_000, false)] {
+            let clock = Clock(AtomicU64::new(1_000_000));
+            let found_by_receipt = async {
+                clock.0.fetch_add(leap_millis, Ordering::Relaxed);
+                found_done()
+            };
+            let response = std::pin::pin!(unless_early(&clock, found_by_receipt))
+                .poll(&mut Context::from_waker(Waker::noop()));
+            match response {
+                Poll::Ready(Response::Written { .. }) => assert!(is_confirmed),
+                Poll::Ready(Response::Unknown { .. }) => assert!(!is_confirmed),
+                other => panic!("{other:?}"),
+            }
+        }
     }
 }

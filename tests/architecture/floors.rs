@@ -151,7 +151,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/cluster",
         "component id random tree window < bytes < causality ring < config consensus membership < store < request \
-         state < stored_state < cluster_view message < event < expiring < clocks outbox < formation handoff rebuild replica < anti_entropy \
+         state < stored_state < cluster_view message < event < clocks < expiring < outbox < formation handoff rebuild replica < anti_entropy \
          coordinator < settling < node",
     ),
     (

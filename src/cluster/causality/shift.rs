@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// How far the time of writes is ahead of the time of day. Of two shifts, the later one holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Shift {
+pub struct Shift {
     /// When a member proposed it.
     pub(crate) since: Period,
     /// Its length.

@@ -71,6 +71,9 @@ impl TimeOfDay {
     pub const UNKNOWN: &str = "this node does not know the time, because the clocks of a majority of the \
         members have not confirmed it: ask again or ask another node, and see `esker cluster status`";
 
+    /// Why a write that expires is not acknowledged after the node has found that its clocks stood still.
+    pub const WAS_BEHIND: &str = "the time of this node was behind, so the value may expire early";
+
     /// The time by which expiries are set. `None` if the node does not know it.
     pub fn known(self, now: Moment) -> Option<u64> {
         match self.certainty {

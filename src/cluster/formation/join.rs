@@ -4,7 +4,7 @@ use super::state_change::{StateChange, record_of};
 use super::{Formation, REQUEST_EXPIRY};
 use crate::id::{Address, NodeId};
 use crate::membership::MemberInfo;
-use crate::message::{JoinAnswer, Message, WantedChange};
+use crate::message::{JoinAnswer, JoinRefusal, Message, WantedChange};
 use crate::outbox::Outbox;
 use crate::request::majority;
 use crate::state::{ClusterState, MemberRecord};
@@ -74,7 +74,7 @@ impl Formation {
             }
             Some(restore_identity(state, member, &info, known(member.id)))
         } else if let Some(why) = reason_to_refuse(state, &info) {
-            Some(Err(why))
+            Some(Err(JoinRefusal { why, may_pass: false }))
         } else if at_address == Some(&record_of(&info)) {
             // The node is already a member, but has not received the answer yet.
             Some(Ok(JoinAnswer { you: info.id, generation: info.generation, state: state.clone() }))
@@ -158,13 +158,14 @@ fn restore_identity(
     member: &MemberRecord,
     info: &MemberInfo,
     Heard { is_alive, generation: last_generation, .. }: Heard,
-) -> Result<JoinAnswer, String> {
+) -> Result<JoinAnswer, JoinRefusal> {
     if is_alive && member.id != info.id {
-        return Err(format!(
+        let why = format!(
             "the member {} at {} is alive, and another node wants to join under its address: give each node an \
              address of its own, or wait until the old one counts as down",
             member.id, member.peer_address
-        ));
+        );
+        return Err(JoinRefusal { why, may_pass: true });
     }
     let generation = last_generation.max(info.generation) + 1;
     Ok(JoinAnswer { you: member.id, generation, state: state.clone() })

@@ -103,7 +103,7 @@ struct Claim {
 }
 
 /// Returns the first epoch of the next term (range of epochs with one leader). The result is never
-/// `epoch + 1`, because a leader of 0.1.0 knows no terms and may create that epoch without a claim.
+/// `epoch + 1`, because a leader of 0.1.0 knew no terms, and may have stored that epoch without a claim.
 fn next_term(epoch: u64) -> u64 {
     (epoch.saturating_add(1) / TERM + 1).saturating_mul(TERM)
 }

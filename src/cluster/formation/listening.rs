@@ -9,7 +9,7 @@
 //! | always | for `found_after` |
 //! | with a `join` | until those nodes answer or refuse connections, at most for `settle_after` |
 //! | with a `join`, on a directory that is known to be a copy | until those nodes answer |
-//! | once it has heard of a later state | until it has stored that state |
+//! | once it has heard of a later state | until it has stored or refused that state |
 
 use super::Formation;
 use super::other_states::OtherStates;
@@ -99,6 +99,21 @@ impl Formation {
     /// Records that the node at `address` has a later state than this sole voter.
     pub(crate) fn on_ahead(&mut self, address: &Address) {
         self.listening.get_or_insert_default().ahead = Some(address.clone());
+    }
+
+    /// Records that the state of `epoch` at `address` does not descend from this node's. The node waits for
+    /// it no longer.
+    pub(crate) fn on_rival(&mut self, address: &Address, epoch: u64) {
+        self.rivals.insert(address.clone(), epoch);
+        if let Some(listening) = &mut self.listening {
+            listening.unanswered.remove(address);
+            listening.ahead.take_if(|ahead| ahead == address);
+        }
+    }
+
+    /// Whether this node has refused the state of `epoch` at `address`.
+    pub(crate) fn has_refused(&self, address: &Address, epoch: u64) -> bool {
+        self.rivals.get(address) == Some(&epoch)
     }
 
     /// Whether a state is being stored.

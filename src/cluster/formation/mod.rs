@@ -141,6 +141,8 @@ pub(crate) struct Formation {
     /// Other nodes that belong to no cluster yet.
     bootstrap: Bootstrap,
     listening: Option<Listening>,
+    /// The epoch of the last state that this node has refused from each address.
+    rivals: BTreeMap<Address, u64>,
     /// The nodes that asked to join while this node led, by peer address, with the time of their last
     /// request.
     asking: BTreeMap<String, Duration>,

@@ -46,7 +46,7 @@ pub enum Message {
     /// A node asks to join the cluster, or a member asks to be recorded at another address.
     Join(MemberInfo),
     /// The answer to [`Join`](Message::Join): an identity, or why the node cannot join.
-    Joined(Result<JoinAnswer, String>),
+    Joined(Result<JoinAnswer, JoinRefusal>),
     /// Tells a node why it gets no other answer: what its join waits for, or that it is of another cluster.
     /// Only a node of a cluster with data sends it.
     Notice {
@@ -422,6 +422,15 @@ pub struct JoinAnswer {
     pub generation: u64,
     /// The cluster state that includes the new member.
     pub state: ClusterState,
+}
+
+/// Why a node cannot join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinRefusal {
+    /// A sentence for the operator.
+    pub why: String,
+    /// Whether the node should ask again: the previous process at its address may not count as down yet.
+    pub may_pass: bool,
 }
 
 /// Why a replica refused a question.

@@ -15,7 +15,7 @@ use crate::event::{Effect, Moment, Notice};
 use crate::formation::Heard;
 use crate::id::{Address, NodeId};
 use crate::membership::{Change, Entry, Gossip, Note, Status, Target};
-use crate::message::{Envelope, Message, Refusal};
+use crate::message::{Envelope, JoinRefusal, Message, Refusal};
 use crate::request::Response;
 use crate::store::{KeyspaceId, Vote};
 use std::time::Duration;
@@ -40,8 +40,10 @@ impl Node {
         if self.identity.is_blocked_by_isolation(&message) {
             return;
         }
-        if matches!(message, Message::WriteAnswer { .. } | Message::ForwardAnswer { .. })
-            && let Some(Standstill) = cluster.clocks.walls.on_answer(sent_millis, now.monotonic)
+        if matches!(
+            message,
+            Message::WriteAnswer { .. } | Message::WriteReport { .. } | Message::ForwardAnswer { .. }
+        ) && let Some(Standstill) = cluster.clocks.walls.on_answer(sent_millis, now.monotonic)
         {
             out.sender.expiring.distrust();
         }
@@ -190,10 +192,8 @@ impl Node {
             Message::Joined(Ok(answer)) => {
                 formation.on_accepted(answer, config, &view.unreachable, now.monotonic);
             }
-            Message::Joined(Err(why)) if formation.state().is_none() => {
-                // The previous process at this address may not count as down yet. Then this node asks again.
-                let is_early =
-                    why.contains("is alive") && now.monotonic < identity.verify_until + JOIN_PATIENCE;
+            Message::Joined(Err(JoinRefusal { why, may_pass })) if formation.state().is_none() => {
+                let is_early = may_pass && now.monotonic < identity.verify_until + JOIN_PATIENCE;
                 if !is_early {
                     out.stop(format!("this node cannot join: {why}"));
                 }

@@ -53,7 +53,10 @@ impl Node {
             _ if formation.is_listening() => return Screened::Ends,
             _ => return Screened::Passes,
         };
-        if mine.has_sole_voter(me) && their_epoch > mine.epoch {
+        if mine.has_sole_voter(me)
+            && their_epoch > mine.epoch
+            && !formation.has_refused(reply_to, their_epoch)
+        {
             formation.on_ahead(reply_to);
         } else if mine.has_sole_voter(me) && !mine.is_member(*from) {
             // Either the caller was removed, or this node has counted past the real cluster.
@@ -84,6 +87,7 @@ impl Node {
                     "the node at {address} runs on an old copy of a directory, and its state of the cluster is refused"
                 )));
                 out.send(address, Message::StateRefused(mine.clone()));
+                formation.on_rival(address, theirs.epoch);
             }
             return Screened::Ends;
         }

@@ -13,7 +13,7 @@ use super::identity::OwnIdentity;
 use crate::event::Notice;
 use crate::id::Address;
 use crate::membership::Gossip;
-use crate::message::{Envelope, Message};
+use crate::message::{Envelope, JoinRefusal, Message};
 use crate::outbox::Outbox;
 use crate::store::Identity;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl Strangers {
             (_, _) if theirs == 0 => {}
             (mine, Message::Join(_)) => {
                 let why = format!("the node belongs to cluster {theirs:032x}, and this one is {mine:032x}");
-                out.send(reply_to, Message::Joined(Err(why)));
+                out.send(reply_to, Message::Joined(Err(JoinRefusal { why, may_pass: false })));
             }
             (_, Message::Gossip(gossip)) => {
                 send_notice(reply_to, "this node is of another cluster".to_owned(), cluster, out);

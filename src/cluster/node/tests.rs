@@ -462,7 +462,10 @@ fn a_member_with_data_only_reports_a_join_address_of_another_cluster() {
     for (sender, reports) in [(2, false), (9, true)] {
         let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
         bench.node.cluster.config.join = vec![address(sender)];
-        let (reply_to, message) = (address(sender).as_str().into(), Message::Joined(Err("no".to_owned())));
+        let (reply_to, message) = (
+            address(sender).as_str().into(),
+            Message::Joined(Err(crate::message::JoinRefusal { why: "no".to_owned(), may_pass: false })),
+        );
         bench.step(Event::Received(Envelope {
             cluster: CLUSTER + 1,
             from: NodeId(77),
@@ -639,4 +642,21 @@ fn a_copy_from_during_its_join_rebuilds_as_the_member_that_it_has_become() {
     assert!(has_said(&bench, "this node joins") && !has_said(&bench, "this store lost data"));
     bench.receive(2, Message::State(state(2, 5)));
     assert!(has_said(&bench, "this store lost data"));
+}
+
+#[test]
+fn a_sole_voter_goes_on_after_it_has_refused_the_state_of_an_old_copy() {
+    let mut mine = state_of(vec![record(1)], 1, 4);
+    mine.former.left.push(NodeId(2));
+    let mut bench = Bench::start(&SimEnv::new(), &mine, 1);
+    let ahead = Status { ring_epoch: 9, sealed: true, ..Status::default() };
+    bench.receive_gossip(2, ahead, &[], Vec::new());
+    assert!(bench.node.cluster.formation.is_listening());
+    bench.receive(2, Message::State(state_of(vec![record(2)], 2, 9)));
+    for _ in 0..2 {
+        bench.run_for(Duration::from_millis(100));
+        assert!(matches!(bench.write(), Some(Response::Written { .. })));
+        bench.receive_gossip(2, ahead, &[], Vec::new());
+    }
+    assert_eq!(bench.node.cluster_state().map(|state| state.epoch), Some(4));
 }

@@ -113,7 +113,7 @@ impl Settling {
         }
         if shift != self.shift {
             self.asked_shift = shift;
-            self.ask(StoreOperation::KeepMarks(vec![shift.to_mark()]), out);
+            self.ask(StoreOperation::KeepShift(shift), out);
         }
         shift == self.shift
     }

@@ -9,7 +9,6 @@ use super::operation::{
     CopiedLeaves, CopiedRecords, Copy, Executed, HintKey, Page, StoreOperation, StoreOutcome,
 };
 use super::store::Store;
-use crate::causality::Shift;
 use crate::consensus::Ballot;
 use esker::Commit;
 
@@ -123,12 +122,8 @@ impl Store {
                 placement.keep_cluster_state(bytes, keyspaces, gained).map(done)?
             }
             StoreOperation::KeepLeft => left::keep(&records.engine.node).map(done)?,
+            StoreOperation::KeepShift(shift) => progress.adopt_shift(shift).map(done)?,
             StoreOperation::KeepMarks(marks) => {
-                if let [mark] = &marks[..]
-                    && let Some(shift) = Shift::of_mark(mark)
-                {
-                    return progress.adopt_shift(shift).map(|()| (StoreOutcome::Done, None));
-                }
                 let (number, commit) = self.marks.keep(marks, self.identity().base)?;
                 return Ok((StoreOutcome::Mark(number), Some(commit)));
             }

@@ -368,10 +368,10 @@ pub enum StoreOperation {
     KeepLeft,
     /// Stores the known marks of the members, and reads the mark of this store: a number that grows with each
     /// write. The outcome is [`StoreOutcome::Mark`]. The marks become durable later.
-    ///
-    /// A mark with a reserved id comes alone, and says how far the time of writes is ahead of the time of
-    /// day. Its outcome is [`StoreOutcome::Done`].
     KeepMarks(Vec<(NodeId, u64)>),
+    /// Stores how far the time of writes is ahead of the time of day. The outcome is [`StoreOutcome::Done`],
+    /// once it is durable.
+    KeepShift(crate::causality::Shift),
     /// Replaces the identity of the store. The outcome is [`StoreOutcome::Done`], once it is durable.
     Adopt(super::Identity),
 }

@@ -619,15 +619,12 @@ async fn arrival(inbox: &Inbox, wait: Duration, mut timer: Pin<&mut Sleep>) {
 
 /// Whether an operation may wait for a sync, or may read much from the device.
 fn may_block(operation: &StoreOperation) -> bool {
-    if let StoreOperation::KeepMarks(marks) = operation {
-        // A mark with a reserved id comes alone, and is synced at once.
-        return marks.len() == 1;
-    }
     matches!(
         operation,
         StoreOperation::Adopt(_)
             | StoreOperation::KeepClusterState { .. }
             | StoreOperation::KeepLeft
+            | StoreOperation::KeepShift(_)
             | StoreOperation::Heal { .. }
             | StoreOperation::Clear { .. }
     )

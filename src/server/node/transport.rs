@@ -75,6 +75,8 @@ const KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(5);
 /// On a slow link, a ping waits behind what the system has buffered of a long message, and so would break
 /// each connection that carries it. So the timeout doubles, up to this, while the node takes new connections.
 const LONGEST_PATIENCE: Duration = Duration::from_secs(320);
+/// A page or a hint that was lost with a connection is sent again within this time.
+const RESENT_WITHIN: Duration = Duration::from_secs(60);
 /// How long a stopping node waits for its last messages to be sent.
 const FLUSH_WAIT: Duration = Duration::from_millis(300);
 const STREAM_WINDOW: u32 = 4 << 20;
@@ -350,8 +352,7 @@ impl Peer {
                 return;
             }
             let lasted = self.connection(patience).await;
-            patience =
-                if lasted >= patience { LONGEST_PATIENCE.min(2 * patience) } else { KEEP_ALIVE_PATIENCE };
+            patience = next_patience(patience, lasted);
             if self.queue.is_over() {
                 return;
             }
@@ -469,6 +470,17 @@ impl Peer {
     }
 }
 
+/// The timeout of pings for the connection after one that had `patience`, and that has ended after `lasted`.
+/// A long message is sent again soon, so a connection that has far outlived its timeout ended for another
+/// reason.
+fn next_patience(patience: Duration, lasted: Duration) -> Duration {
+    if (patience..patience + RESENT_WITHIN).contains(&lasted) {
+        LONGEST_PATIENCE.min(2 * patience)
+    } else {
+        KEEP_ALIVE_PATIENCE
+    }
+}
+
 async fn is_open(addresses: &[SocketAddr]) -> bool {
     matches!(timeout(FOUND_AFTER / 2, TcpStream::connect(addresses)).await, Ok(Ok(_)))
 }
@@ -495,4 +507,18 @@ async fn connect(
 /// The innermost error, which says what happened.
 fn cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), cause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_connections_that_end_soon_after_their_timeout_make_it_longer() {
+        let next = |patience, lasted| {
+            next_patience(Duration::from_secs(patience), Duration::from_secs(lasted)).as_secs()
+        };
+        assert_eq!([next(5, 8), next(160, 170), next(320, 330)], [10, 320, 320]);
+        assert_eq!([next(80, 0), next(80, 3600)], [5, 5]);
+    }
 }

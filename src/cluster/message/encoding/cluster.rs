@@ -4,7 +4,7 @@ use super::field::{Field, Unpacked, enumeration, kind, message, oneof, outcome};
 use super::malformed::MalformedMessage::Invalid;
 use super::proto::{self, wanted_change};
 use crate::causality::ConflictMode;
-use crate::message::{JoinAnswer, WantedChange};
+use crate::message::{JoinAnswer, JoinRefusal, WantedChange};
 use crate::ring::Ring;
 use crate::state::{ClusterState, FormerMembers, MemberRecord, Resize};
 use crate::store::KeyspaceDefinition;
@@ -36,9 +36,10 @@ impl Field<Bytes> for Ring {
 }
 
 message!(JoinAnswer, proto::JoinAnswer, { you, generation, state });
-outcome!(Result<JoinAnswer, String>, proto::joined::Result);
+message!(JoinRefusal, proto::JoinRefusal, { why, may_pass });
+outcome!(Result<JoinAnswer, JoinRefusal>, proto::joined::Result);
 
-impl Field<proto::Joined> for Result<JoinAnswer, String> {
+impl Field<proto::Joined> for Result<JoinAnswer, JoinRefusal> {
     fn pack(&self) -> proto::Joined {
         proto::Joined { result: self.pack() }
     }

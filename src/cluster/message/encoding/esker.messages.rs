@@ -983,9 +983,16 @@ pub mod joined {
     pub enum Result {
         #[prost(message, tag = "1")]
         Done(super::JoinAnswer),
-        #[prost(string, tag = "2")]
-        Refused(::prost::alloc::string::String),
+        #[prost(message, tag = "2")]
+        Refused(super::JoinRefusal),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinRefusal {
+    #[prost(string, tag = "1")]
+    pub why: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub may_pass: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinAnswer {

@@ -13,7 +13,9 @@ use crate::id::NodeId;
 use crate::membership::{
     self, ClockNote, CopyProgress, Echo, Entry, Gossip, MemberInfo, Note, Status, Suspicion,
 };
-use crate::message::{EarlyPromise, Envelope, JoinAnswer, Message, QuestionId, Refusal, WantedChange};
+use crate::message::{
+    EarlyPromise, Envelope, JoinAnswer, JoinRefusal, Message, QuestionId, Refusal, WantedChange,
+};
 use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request, Response, Version};
 use crate::ring::{Ring, RingMember, Token};
 use crate::state::{ClusterState, FormerMembers, MemberRecord, Resize};
@@ -234,7 +236,11 @@ impl Maker {
         match kind {
             0 => Message::Gossip(self.gossip()),
             1 => Message::Join(self.info()),
-            2 => Message::Joined(if self.yes() { Ok(self.join_answer()) } else { Err(self.text()) }),
+            2 => Message::Joined(if self.yes() {
+                Ok(self.join_answer())
+            } else {
+                Err(JoinRefusal { why: self.text(), may_pass: self.yes() })
+            }),
             3 => Message::SealWanted,
             4 => Message::State(self.state()),
             5 => Message::StateKept { epoch: self.number() },
