@@ -468,7 +468,7 @@ fn bytes_of(planted: &[Planted]) -> u64 {
 #[test]
 fn every_change_ends_or_says_why_not() {
     // The first eight seeds have a join and a drain with each hindrance.
-    crate::all_pass_from(0, plan, crate::schedules(crate::PLAIN), |_| true);
+    crate::all_pass_from(0, plan, esker_test_depth::by_depth(8, 48), |_| true);
 }
 
 #[test]

@@ -57,12 +57,12 @@ fn is_noticed(begin: u64, protection: Protection, focuses: &[Focus]) {
 
 #[test]
 fn without_durable_votes_the_checker_fails() {
-    is_noticed(22, Protection::DurableVotes, &[Focus::Crashes]);
+    is_noticed(36, Protection::DurableVotes, &[Focus::Crashes]);
 }
 
 #[test]
 fn without_promises_the_checker_fails() {
-    is_noticed(357, Protection::Promises, &[Focus::PartialWrites]);
+    is_noticed(475, Protection::Promises, &[Focus::PartialWrites]);
 }
 
 #[test]
@@ -72,5 +72,5 @@ fn with_votes_on_an_old_epoch_the_checker_fails() {
 
 #[test]
 fn without_a_pause_before_the_new_mode_the_checker_fails() {
-    is_noticed_in(23, Protection::ModePauses, &[LINEARIZABLE], plan_of_change);
+    is_noticed_in(42, Protection::ModePauses, &[LINEARIZABLE], plan_of_change);
 }

@@ -87,6 +87,8 @@ pub(crate) struct Machine {
     pub(crate) born: u64,
     /// How far its wall clock is ahead, in milliseconds, until somebody corrects it.
     pub(crate) ahead_millis: i64,
+    /// How long before the schedule it was switched on. That differs between machines.
+    pub(crate) switched_on_before: Duration,
     /// The times at which it has slept since its process started.
     pub(crate) sleeps: Vec<Range<Duration>>,
     /// The latest time that its wall clock has shown.
@@ -154,6 +156,7 @@ impl Machine {
             continuity: Continuity { fingerprint: random.next(), boot: random.next() },
             born: random.next(),
             ahead_millis: 0,
+            switched_on_before: Duration::from_secs(1_000 * (id as u64 + 1)),
             sleeps: Vec::new(),
             shown_millis: Cell::new(0),
             former: Vec::new(),
@@ -201,10 +204,8 @@ impl Machine {
 
     /// How far its monotonic clock is ahead of the schedule's time.
     pub(crate) fn monotonic_lead(&self, now: Duration) -> Duration {
-        // Machines were switched on at different times.
-        let switched_on_before = Duration::from_secs(1_000 * (self.id as u64 + 1));
         let slept = self.sleeps.iter().map(|sleep| now.min(sleep.end) - sleep.start);
-        switched_on_before - slept.sum()
+        self.switched_on_before - slept.sum()
     }
 
     /// Starts the process. If it belongs to no cluster yet, it asks these addresses to join.

@@ -283,7 +283,7 @@ fn is_noticed_in(
 
 #[test]
 fn without_read_repair_before_the_answer_a_checker_fails() {
-    is_noticed_from(5, Protection::ReadRepair, Focus::PartialWrites, &["monotonic quorum reads"]);
+    is_noticed_from(10, Protection::ReadRepair, Focus::PartialWrites, &["monotonic quorum reads"]);
 }
 
 #[test]
@@ -293,12 +293,12 @@ fn without_incarnations_a_checker_fails() {
 
 #[test]
 fn without_marks_a_checker_fails() {
-    is_noticed_from(702, Protection::Marks, Focus::OlderCopies, LOSS);
+    is_noticed_from(841, Protection::Marks, Focus::OlderCopies, LOSS);
 }
 
 #[test]
 fn without_rebuilds_after_repairs_a_checker_fails() {
-    is_noticed_from(826, Protection::Repairs, Focus::Repairs, LOSS);
+    is_noticed_from(950, Protection::Repairs, Focus::Repairs, LOSS);
 }
 
 #[test]
@@ -308,7 +308,7 @@ fn without_accepting_counters_of_wrong_clocks_a_checker_fails() {
 
 #[test]
 fn without_waiting_for_the_previous_rebuild_a_checker_fails() {
-    is_noticed_from(217, Protection::WholeBeforeNext, Focus::NewDisks, LOSS);
+    is_noticed_from(258, Protection::WholeBeforeNext, Focus::NewDisks, LOSS);
 }
 
 #[test]
@@ -332,13 +332,13 @@ fn without_exceptions_in_contexts_a_checker_fails() {
 
 #[test]
 fn without_healing_of_damaged_records_a_checker_fails() {
-    is_noticed_from(3, Protection::Healing, Focus::Disks, &["a healed cluster comes back"]);
+    is_noticed_from(6, Protection::Healing, Focus::Disks, &["a healed cluster comes back"]);
 }
 
 #[test]
 fn without_anti_entropy_a_checker_fails() {
     is_noticed_from(
-        6,
+        8,
         Protection::AntiEntropy,
         Focus::LostDirectories,
         &["replicas become equal without reads"],
@@ -352,7 +352,7 @@ fn without_joining_hints_a_checker_fails() {
 
 #[test]
 fn without_verification_of_settled_periods_a_checker_fails() {
-    is_noticed_from(245, Protection::Verification, Focus::Deletes, LOSS);
+    is_noticed_from(250, Protection::Verification, Focus::Deletes, LOSS);
 }
 
 #[test]
@@ -372,15 +372,15 @@ fn without_care_for_gained_partitions_a_checker_fails() {
 
 #[test]
 fn without_quorums_of_both_rings_a_checker_fails() {
-    is_noticed_from(10, Protection::BothRings, Focus::Copies, LOSS);
+    is_noticed_from(16, Protection::BothRings, Focus::Copies, LOSS);
 }
 
 #[test]
 fn without_fencing_a_checker_fails() {
-    is_noticed_from(126, Protection::Fencing, Focus::Operators, LOSS);
+    is_noticed_from(395, Protection::Fencing, Focus::Operators, LOSS);
 }
 
 #[test]
 fn without_the_oldest_prev_a_checker_fails() {
-    is_noticed_from(352, Protection::OldestPrev, Focus::Deletes, &["replicas become equal without reads"]);
+    is_noticed_from(354, Protection::OldestPrev, Focus::Deletes, &["replicas become equal without reads"]);
 }

@@ -48,6 +48,9 @@ impl World {
             env: old.env.clone(),
             process: old.process.take(),
             is_copy: true,
+            // With a jump of its clocks, the process would hold its requests until it has asked the others.
+            ahead_millis: old.ahead_millis,
+            sleeps: old.sleeps.clone(),
             ..Machine::new(machine, old.plan.clone(), &mut self.random)
         };
         old.wipe(&mut self.random);

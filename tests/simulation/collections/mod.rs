@@ -71,7 +71,7 @@ fn a_collection_that_carries_its_receipts_is_linearizable() {
 /// Few schedules have a reader whose page a writer has removed. The search begins where it is short.
 #[test]
 fn a_reader_that_misses_a_page_stays_linearizable() {
-    for first in [427, 440] {
+    for first in [470, 522] {
         all_pass_from(first, |seed| plan(seed, None), 1, |counts| counts.has("pages not found"));
     }
 }
@@ -112,10 +112,10 @@ fn without_the_fence_of_the_collector_the_checker_fails() {
 
 #[test]
 fn without_a_look_at_the_receipt_the_checker_fails() {
-    is_noticed(43, Flaw::UnreadReceipts);
+    is_noticed(53, Flaw::UnreadReceipts);
 }
 
 #[test]
 fn without_a_look_at_the_claim_the_checker_fails() {
-    is_noticed(394, Flaw::UnreadClaims);
+    is_noticed(502, Flaw::UnreadClaims);
 }
