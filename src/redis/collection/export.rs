@@ -6,7 +6,7 @@ use super::home::{Home, Layout, PAGE_MISSING, PageCache};
 use super::stream;
 use super::tree::Words;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{PageKey, PageSource, is_page};
+use crate::keyspace::{PageKey, PageSource};
 use crate::reply::show_score;
 use crate::value::{Kind, type_name};
 use std::sync::Arc;
@@ -124,5 +124,5 @@ fn visit(
 /// Whether a stored pair is a page with patches.
 #[cfg(feature = "testing")]
 pub fn is_patched_page(key: &[u8], value: &[u8]) -> bool {
-    is_page(key) && super::page::Page::has_patches(value)
+    crate::keyspace::is_page(key) && super::page::Page::has_patches(value)
 }
