@@ -133,7 +133,7 @@ pub(crate) struct ClusterView {
     pub(crate) keyspaces: Vec<KeyspaceDefinition>,
     /// The last settled period that this node's store knows.
     pub(crate) settled: Period,
-    /// The highest counter of a write from before the settled period.
+    /// The highest counter that a replica's watermark may cover.
     pub(crate) watermark: u64,
     /// Caches the leaves (small key ranges) that this node shares with each other node. The map's key is a
     /// keyspace's numbers of copies and the other node's id.

@@ -10,7 +10,7 @@ use crate::linearizable;
 use crate::plan::{Focus, Plan};
 use crate::random::Random;
 use crate::schedule::PATIENCE;
-use crate::silent_damage::{filled, write};
+use crate::silent_damage::{KEYS, filled, store, write};
 use crate::workload::KEYSPACE;
 use crate::world::{ScheduledEvent, World};
 use esker::Durability;
@@ -196,12 +196,16 @@ fn state_at(world: &World, machine: MachineId) -> Option<ClusterState> {
 fn grown(seed: u64) -> World {
     let mut world = filled(seed, 1, 3, 3);
     assert!(world.copy_directory(0));
+    grow_to_three(&mut world);
+    assert!((0..10).any(|_| write(&mut world, 0)), "seed {seed}");
+    world
+}
+
+fn grow_to_three(world: &mut World) {
     (1..3).for_each(|id| world.start(id));
     let is_grown =
         |world: &World| (0..3).all(|id| state_at(world, id).is_some_and(|state| state.voters().count() == 3));
-    assert!(world.run_until(world.now + PATIENCE, is_grown), "seed {seed}");
-    assert!((0..10).any(|_| write(&mut world, 0)), "seed {seed}");
-    world
+    assert!(world.run_until(world.now + PATIENCE, is_grown), "seed {}", world.plan.seed);
 }
 
 /// Starts the first machine on its copy. The others find its port open as soon as a server's would.
@@ -254,6 +258,44 @@ fn a_copy_from_before_the_growth_gives_no_old_value() {
         let join = if has_join { world.others(0) } else { Vec::new() };
         start_on_copy(&mut world, in_place, join);
         assert_rejoins_without_a_stale_read(world);
+    }
+}
+
+/// How many keys have a value in the store of each of the first three machines.
+fn values(world: &World) -> Vec<usize> {
+    let has_value = |id, key| store(world, id).get(KEYSPACE, key, 0).unwrap().is_some();
+    (0..3).map(|id| world.clients.keys().iter().filter(|key| has_value(id, key)).count()).collect()
+}
+
+#[test]
+fn a_copy_brings_back_nothing_that_the_single_node_has_deleted() {
+    for seed in 0..12 {
+        let mut world = filled(seed, 1, 3, 3);
+        assert!(world.copy_directory(0));
+        for key in &world.clients.keys()[KEYS / 2..] {
+            // A server deletes like this while it is alone.
+            store(&world, 0).remove(KEYSPACE, key, Durability::Buffered).unwrap();
+        }
+        grow_to_three(&mut world);
+        assert_eq!(store(&world, 1).settlement().settled.0, 0, "no period may help");
+        world.crash(0, Loss::Process);
+        if seed % 3 == 0 {
+            // The second store is rebuilt beside the copy, and reads the deleted values from it.
+            world.crash(1, Loss::Process);
+            world.machines[1].wipe(&mut world.random);
+            world.start(1);
+        }
+        let join = world.others(0);
+        start_on_copy(&mut world, seed % 2 == 0, join);
+        if seed % 3 == 0 {
+            let has_loss = |world: &World| world.problems_at(1).iter().any(|problem| problem.kind == "loss");
+            assert!(world.run_until(world.now + PATIENCE, has_loss), "seed {seed}");
+            (0..2).for_each(|id| world.command(id, Event::AcceptLoss));
+        }
+        let is_even = |world: &World| {
+            world.machines[..3].iter().all(|machine| machine.is_ready()) && values(world) == [KEYS / 2; 3]
+        };
+        assert!(world.run_until(world.now + PATIENCE, is_even), "seed {seed}: {:?}", values(&world));
     }
 }
 

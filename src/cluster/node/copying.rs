@@ -13,6 +13,7 @@ use crate::membership::CopyProgress;
 use crate::outbox::Outbox;
 use crate::rebuild::{Clients, Obstacle, Pace, Rebuild};
 use crate::replica::Replica;
+use crate::settling::Settling;
 use crate::state::Reshaping;
 use std::time::Duration;
 
@@ -42,7 +43,13 @@ impl Copying {
     }
 
     /// Copies all data into a store that lacks some. Returns true once, when the store has it all.
-    pub(super) fn tick_whole(&mut self, cluster: &Cluster, replica: &Replica, out: &mut Outbox<'_>) -> bool {
+    pub(super) fn tick_whole(
+        &mut self,
+        cluster: &Cluster,
+        replica: &Replica,
+        settling: &mut Settling,
+        out: &mut Outbox<'_>,
+    ) -> bool {
         let view = &cluster.view;
         // Do not rebuild at an unrecorded address. The directory may be a copy, and the leader recognises a
         // copy by its missing data.
@@ -74,6 +81,7 @@ impl Copying {
         {
             let what = format!("the rebuild is done, {} records were pulled", rebuild.records());
             out.notice(Notice::Info(what));
+            settling.inherit(rebuild.growth(joins), out);
             self.rebuild = None;
         }
         self.rebuild.is_none()

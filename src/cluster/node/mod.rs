@@ -142,6 +142,11 @@ impl Node {
         if let Some(why) = node.identity.missing_state_reason(&node.cluster) {
             node.sender.outbox(now, &mut initial).stop(why);
         }
+        let Identity { node: me, generation, cluster, .. } = node.identity.stored;
+        if let Some(state) = node.cluster.state().filter(|state| state.cluster == cluster) {
+            // The last process may have ended after it stored the state, and before the identity.
+            node.identity.adopt_for(state, me, generation, &mut node.sender.outbox(now, &mut initial));
+        }
         node.cluster.clocks.walls.read(now);
         node.apply_state(now, &mut initial);
         node.cluster.follow_members(now.monotonic);
@@ -379,7 +384,8 @@ impl Node {
         cluster.formation.tick(&mine, &cluster.config, &known, out);
         data.tick(departure.stops, cluster, out);
         data.watch_clients(cluster, at);
-        if !identity.is_adopting() && data.copying.tick_whole(cluster, &data.replica, out) {
+        if !identity.is_adopting() && data.copying.tick_whole(cluster, &data.replica, &mut data.settling, out)
+        {
             identity.on_rebuilt(out);
         }
         data.copying.tick_repair(cluster, &data.replica, &mut data.anti_entropy, out);

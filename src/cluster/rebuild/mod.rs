@@ -53,7 +53,7 @@ use crate::id::{Address, NodeId};
 use crate::message::QuestionId;
 use crate::outbox::Outbox;
 use crate::state::ClusterState;
-use crate::store::{COPIED_RECORDS, KeyspaceId, KeyspaceLeaves, LEAVES, MAX_COPIED_RECORDS};
+use crate::store::{COPIED_RECORDS, Growth, KeyspaceId, KeyspaceLeaves, LEAVES, MAX_COPIED_RECORDS};
 use crate::tree::CollectTree;
 use crate::window::Window;
 use damage::Damage;
@@ -156,6 +156,8 @@ pub(crate) struct Rebuild {
     /// Since when it has waited only for members that cannot be reached.
     absent_since: Option<Duration>,
     damage: Damage,
+    /// What all pages so far have in common.
+    growth: Option<Growth>,
 }
 
 impl Rebuild {
@@ -240,6 +242,13 @@ impl Rebuild {
     /// Returns the condition that blocks the rebuild and needs an operator, if there is one.
     pub(crate) fn obstacle(&self) -> Option<&Obstacle> {
         self.obstacle.as_ref().or(self.damage.obstacle.as_ref())
+    }
+
+    /// What the store may claim once the rebuild is done. Only a join is sure to have read each of its keys
+    /// from some store, and only if no loss was accepted.
+    pub(crate) fn growth(&self, joins: bool) -> Growth {
+        let growth = self.growth.unwrap_or_default();
+        if joins && !self.accepted { growth } else { Growth { verified: 0, ..growth } }
     }
 
     /// The number of records stored so far.

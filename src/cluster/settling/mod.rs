@@ -27,7 +27,7 @@ use crate::consensus::Ballot;
 use crate::event::{Moment, Ticket};
 use crate::id::NodeId;
 use crate::outbox::Outbox;
-use crate::store::{Settlement, StoreOperation, StoreOutcome};
+use crate::store::{Growth, Settlement, StoreOperation, StoreOutcome};
 use std::time::Duration;
 
 /// The shortest time between two operations on the store. Each one waits for the disk.
@@ -63,10 +63,19 @@ impl Settling {
         PeriodReport { prepared: self.prepared, verified, settled }
     }
 
-    /// The last settled period that the store knows, and the highest counter of a write from before it.
+    /// The last settled period that the store knows, and the highest counter that a replica's watermark may
+    /// cover.
     pub(crate) fn settled(&self) -> (Period, u64) {
         let settled = self.stored.settled;
-        (settled, self.periods.map_or(0, |periods| periods.watermark(settled)))
+        let watermark = self.periods.map_or(0, |periods| periods.watermark(settled));
+        (settled, watermark.max(self.stored.growth.promised))
+    }
+
+    /// Passes the growth of a finished rebuild to the store.
+    pub(crate) fn inherit(&mut self, growth: Growth, out: &mut Outbox<'_>) {
+        if growth != Growth::default() {
+            self.ask(StoreOperation::Inherit(growth), out);
+        }
     }
 
     /// Returns whether this store has promised or settled every period that another member reports as

@@ -10,8 +10,8 @@ use super::layout;
 use super::lock::locked;
 use super::operation::StoreOutcome;
 use super::replicated::ReplicatedKeyspace;
-use super::watermark::{SETTLEMENT_KEY, Settlement, Watermark};
-use crate::causality::{Ends, Era, Period, Shift};
+use super::watermark::{Growth, SETTLEMENT_KEY, Settlement, Watermark};
+use crate::causality::{Ends, Era, Shift};
 use esker::{Durability, Slice};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -55,25 +55,19 @@ impl Progress {
         let verified = if is_valid { progress.verified } else { stored.verified };
         let progress = Settlement { verified, ..progress };
         let settlement = stored.join(progress);
-        let outcome = || {
-            let hinted = hints.waiting().into_keys().collect();
-            StoreOutcome::Settled { settlement, periods, hinted }
-        };
         if settlement == *stored {
-            return Ok(outcome());
-        }
-        let counter_floor = settlement.counter_floor(periods);
-        if counter_floor > stored.counter_floor(periods) {
-            // A write holds its stripe lock from the time it gets its counter until it is visible. So if the
-            // floor is raised under all stripe locks, no write with a lower counter can appear afterwards.
-            let _stripes = self.records.stripes.lock_all();
-            self.records.author.set_counter_floor(counter_floor);
+            return Ok(self.outcome(settlement, hints));
         }
         self.keep(&mut stored, settlement)?;
         for replicated in self.records.keyspaces.all().values() {
             replicated.digests.settle(settlement.settled, periods.at(wall_millis));
         }
-        Ok(outcome())
+        Ok(self.outcome(settlement, hints))
+    }
+
+    fn outcome(&self, settlement: Settlement, hints: &Hints) -> StoreOutcome {
+        let hinted = hints.waiting().into_keys().collect();
+        StoreOutcome::Settled { settlement, periods: self.watermark.periods(), hinted }
     }
 
     /// Withdraws the watermark, because the store lost data. The node must verify all its data again.
@@ -82,19 +76,49 @@ impl Progress {
     }
 
     /// Replaces the identity of the store. Withdraws the watermark first if the identity says that the store
-    /// is empty.
+    /// is empty. Begins a [`Growth`] if it says that the store is no longer alone.
     pub(crate) fn adopt(&self, identity: Identity) -> Result<()> {
         // The lock keeps a verification from being stored in between.
         let mut stored = locked(&self.settlement);
-        if identity.empty && stored.verified != Period::default() {
+        let (author, before) = (&self.records.author, self.records.author.identity());
+        if identity.empty && *stored != stored.withdrawn() {
             // The store may lack old writes that nothing replaced, so its watermark does not hold.
             self.withdraw(&mut stored)?;
         }
-        self.records.author.adopt(identity)
+        let stays_whole = before.ready && identity.ready && before.cluster == identity.cluster;
+        if before.alone
+            && !identity.alone
+            && stays_whole
+            && let Some(last) = author.last_dot()
+        {
+            self.keep_growth(&mut stored, Growth { promised: last.counter, verified: last.counter })?;
+        }
+        author.adopt(identity)
+    }
+
+    /// Takes over the [`Growth`] of the stores whose data this one has copied. That is durable when this
+    /// returns.
+    pub(crate) fn inherit(&self, mut growth: Growth, hints: &Hints) -> Result<StoreOutcome> {
+        let mut stored = locked(&self.settlement);
+        if self.lost_since.load(Ordering::Acquire) > 0 {
+            growth.verified = 0;
+        }
+        self.keep_growth(&mut stored, growth)?;
+        Ok(self.outcome(*stored, hints))
+    }
+
+    fn keep_growth(&self, stored: &mut Settlement, new: Growth) -> Result<()> {
+        let old = stored.growth;
+        let growth =
+            Growth { promised: old.promised.max(new.promised), verified: old.verified.max(new.verified) };
+        if growth == old {
+            return Ok(());
+        }
+        self.keep(stored, Settlement { growth, ..*stored })
     }
 
     fn withdraw(&self, stored: &mut Settlement) -> Result<()> {
-        self.keep(stored, Settlement { verified: Period::default(), ..*stored })
+        self.keep(stored, stored.withdrawn())
     }
 
     /// Begins a new era, unless the store has this shift or a later one. That is durable when this returns.
@@ -118,6 +142,13 @@ impl Progress {
     }
 
     fn keep(&self, stored: &mut Settlement, new: Settlement) -> Result<()> {
+        let periods = self.watermark.periods();
+        if new.counter_floor(periods) > stored.counter_floor(periods) {
+            // A write holds its stripe lock from the time it gets its counter until it is visible. So if the
+            // floor is raised under all stripe locks, no write with a lower counter can appear afterwards.
+            let _stripes = self.records.stripes.lock_all();
+            self.records.author.set_counter_floor(new.counter_floor(periods));
+        }
         self.write(new, &self.watermark.ends())?;
         *stored = new;
         self.watermark.set(new);

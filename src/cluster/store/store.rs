@@ -277,7 +277,8 @@ impl Store {
         bodies: bool,
     ) -> Result<Page, StoreFailure> {
         let (replicated, snapshot) = (self.records.keyspaces.get(keyspace)?, self.db().snapshot());
-        pages::read(&replicated, &snapshot, leaves, from, (records, bytes), bodies)
+        let page = pages::read(&replicated, &snapshot, leaves, from, (records, bytes), bodies)?;
+        Ok(Page { growth: self.progress.watermark.growth(), ..page })
     }
 
     /// The number of keys that have a value in this store, and how many of them expire. Keys that only other

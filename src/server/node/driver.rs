@@ -625,6 +625,7 @@ fn may_block(operation: &StoreOperation) -> bool {
             | StoreOperation::KeepClusterState { .. }
             | StoreOperation::KeepLeft
             | StoreOperation::KeepShift(_)
+            | StoreOperation::Inherit(_)
             | StoreOperation::Heal { .. }
             | StoreOperation::Clear { .. }
     )

@@ -432,8 +432,18 @@ pub struct Page {
     pub gap: bool,
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub next: ::core::option::Option<::prost::bytes::Bytes>,
-    #[prost(uint32, repeated, tag = "50")]
+    #[prost(uint32, repeated, tag = "5")]
     pub gap_leaves: ::prost::alloc::vec::Vec<u32>,
+    #[prost(message, optional, tag = "6")]
+    pub growth: ::core::option::Option<Growth>,
+}
+/// Counters of writes. `store/watermark/growth.rs` explains them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Growth {
+    #[prost(fixed64, tag = "1")]
+    pub promised: u64,
+    #[prost(fixed64, tag = "2")]
+    pub verified: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Compare {

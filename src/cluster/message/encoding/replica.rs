@@ -6,14 +6,15 @@ use super::proto::{self, store_failure, vote};
 use crate::causality::SiblingSet;
 use crate::message::{EarlyPromise, Refusal};
 use crate::store::{
-    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, Page, Parts, Proposed, Record,
+    Change, CopiedLeaves, DigestRange, GapList, Growth, KeyDigest, KeyList, Page, Parts, Proposed, Record,
     StoreFailure, Vote,
 };
 use esker::Durability;
 use std::ops::Range;
 
 message!(Record, proto::Record, { key, set });
-message!(Page, proto::Page, { records, unreadable, gap, gap_leaves, next });
+message!(Page, proto::Page, { records, unreadable, gap, gap_leaves, next, growth });
+message!(Growth, proto::Growth, { promised, verified });
 message!(CopiedLeaves, proto::CopiedLeaves, { leaves, digest });
 message!(Range<u32>, proto::LeafRange, { start, end });
 message!(KeyList, proto::KeyList, { keys, next });

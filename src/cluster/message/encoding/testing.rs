@@ -20,7 +20,7 @@ use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request,
 use crate::ring::{Ring, RingMember, Token};
 use crate::state::{ClusterState, FormerMembers, MemberRecord, Resize};
 use crate::store::{
-    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId,
+    Change, CopiedLeaves, DigestRange, GapList, Growth, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId,
     LAST_DEPTH, Page, Proposed, Record, StoreFailure, Vote,
 };
 use esker::{Durability, Slice};
@@ -403,6 +403,7 @@ impl Maker {
             gap: self.yes(),
             gap_leaves: self.leaves(),
             next: self.option(|maker| maker.bytes(30)),
+            growth: Growth { promised: self.number(), verified: self.number() },
         }
     }
 

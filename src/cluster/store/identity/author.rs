@@ -4,8 +4,7 @@ use super::directory_info::{CONDITION_KEY, DirectoryInfo};
 use super::left::FORMER_KEY;
 use super::{Continuity, Identity, next_id};
 use crate::causality::{
-    Actor, ConflictMode, Dot, Ends, HybridClock, Period, SiblingSet, VectorClock, is_of_wrong_clock,
-    millis_of,
+    Actor, ConflictMode, Dot, Ends, HybridClock, SiblingSet, VectorClock, is_of_wrong_clock, millis_of,
 };
 use crate::random::Random;
 use crate::ring::Token;
@@ -93,7 +92,7 @@ impl Author {
         let (mut settlement, ends) = Settlement::load(node, config.periods)?;
         if noted.repaired < directory_info.repaired {
             // The repair may have lost writes that other replicas have.
-            settlement.verified = Period::default();
+            settlement = settlement.withdrawn();
         }
         let is_whole = noted.is_of(directory_info.born) && noted.repaired >= directory_info.repaired;
         if directory_info.born == 0 {

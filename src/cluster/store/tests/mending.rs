@@ -88,7 +88,7 @@ fn a_table_of_records_is_given_up_once_a_later_period_is_verified() {
     assert_ne!(digests::counted(&store), same, "what cannot be read does not count");
     // A verification that began before the damage was found does not count.
     let present = store.engine.config.periods.at(NOW);
-    let settlement = Settlement { promised: present, verified: present, settled: Period::default() };
+    let settlement = Settlement { promised: present, verified: present, ..Settlement::default() };
     store.execute(StoreOperation::Settle { settlement, wall_millis: NOW });
     assert_eq!(store.settlement().verified, Period::default());
     let gaps = || mend(&store, NOW).gaps.remove(0);
@@ -110,7 +110,7 @@ fn a_table_of_records_is_given_up_once_a_later_period_is_verified() {
     assert_mended(&store, &other, "causal.heads");
     remove_ended(&store, NOW);
     let later = Period(store.settlement().promised.0 + 1);
-    let settlement = Settlement { promised: later, verified: later, settled: later };
+    let settlement = Settlement { promised: later, verified: later, settled: later, ..Settlement::default() };
     store.execute(StoreOperation::Settle { settlement, wall_millis: NOW });
     assert_eq!(store.settlement().verified, later);
     assert_eq!(digests::digests(&store), None, "the range is counted once more");

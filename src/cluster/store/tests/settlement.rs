@@ -14,7 +14,8 @@ fn after_now() -> Period {
 /// Settles everything that was written.
 pub(super) fn settle_writes(store: &Store) -> Settlement {
     let period = after_now();
-    let settlement = Settlement { promised: period, verified: period, settled: period };
+    let settlement =
+        Settlement { promised: period, verified: period, settled: period, ..Settlement::default() };
     match store.execute(StoreOperation::Settle { settlement, wall_millis: NOW }).0 {
         StoreOutcome::Settled { settlement, .. } => settlement,
         other => panic!("{other:?}"),

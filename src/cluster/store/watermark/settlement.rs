@@ -1,13 +1,13 @@
 //! [`Settlement`]: the progress of a store towards settled periods, and its stored form.
 //!
 //! ```text
-//! ┌───────────┬────────────┬────────────┬───────────┐
-//! │ version 1 │ promised 4 │ verified 4 │ settled 4 │   numbers of periods, little-endian
-//! └───────────┴────────────┴────────────┴───────────┘
+//! ┌───────────┬────────────┬────────────┬───────────┬────────────────────────────────┬──────┐
+//! │ version 3 │ promised 4 │ verified 4 │ settled 4 │ growth: promised 8, verified 8 │ eras │   little-endian
+//! └───────────┴────────────┴────────────┴───────────┴────────────────────────────────┴──────┘
 //! ```
-//! A store that has had a shift writes version 2, and appends its [eras](Ends::encode). Older releases refuse
-//! that. They would remove values before they expire.
+//! Only a store that has had a shift has [eras](Ends::encode). Versions 1 and 2 lack the growth.
 
+use super::Growth;
 use crate::bytes::Reader;
 use crate::causality::{Ends, Period, Periods};
 use crate::store::engine::load;
@@ -15,8 +15,7 @@ use crate::store::failure::OpenError;
 use esker::Keyspace;
 
 pub(crate) const SETTLEMENT_KEY: &str = "settlement";
-const VERSION: u8 = 1;
-const VERSION_WITH_ERAS: u8 = 2;
+const VERSION: u8 = 3;
 
 /// The progress of a store towards settled periods. No field ever decreases, except `verified` if the store
 /// lost data.
@@ -29,14 +28,18 @@ pub struct Settlement {
     pub verified: Period,
     /// Every replica has verified this period.
     pub settled: Period,
+    /// The same for the writes from before the cluster grew. Only the store changes it.
+    pub growth: Growth,
 }
 
 impl Settlement {
     pub(crate) fn encode(self, ends: &Ends) -> Vec<u8> {
-        let mut out = vec![if ends.shift().is_some() { VERSION_WITH_ERAS } else { VERSION }];
+        let mut out = vec![VERSION];
         for Period(number) in [self.promised, self.verified, self.settled] {
             out.extend_from_slice(&number.to_le_bytes());
         }
+        out.extend_from_slice(&self.growth.promised.to_le_bytes());
+        out.extend_from_slice(&self.growth.verified.to_le_bytes());
         out.extend(ends.encode());
         out
     }
@@ -44,22 +47,32 @@ impl Settlement {
     /// Reads the stored progress, with the eras in which it was made.
     pub(crate) fn load(node: &Keyspace, periods: Periods) -> Result<(Settlement, Ends), OpenError> {
         let decode = |bytes: &[u8]| {
-            let [VERSION | VERSION_WITH_ERAS, rest @ ..] = bytes else { return None };
+            let [version @ 1..=VERSION, rest @ ..] = bytes else { return None };
             let mut reader = Reader::new(rest);
             let mut period = || reader.u32().map(Period);
-            let settlement = Settlement { promised: period()?, verified: period()?, settled: period()? };
-            Some((settlement, Ends::decode(periods, &mut reader)?))
+            let (promised, verified, settled) = (period()?, period()?, period()?);
+            let growth = match *version {
+                VERSION => Growth { promised: reader.u64()?, verified: reader.u64()? },
+                _ => Growth::default(),
+            };
+            Some((Settlement { promised, verified, settled, growth }, Ends::decode(periods, &mut reader)?))
         };
         Ok(load(node, SETTLEMENT_KEY, decode)?.unwrap_or((Settlement::default(), Ends::new(periods))))
     }
 
-    /// Merges two settlements by taking the later period for each field.
+    /// Merges two settlements by taking the later one of each period. Keeps its own growth.
     pub(crate) fn join(self, other: Settlement) -> Settlement {
         Settlement {
             promised: self.promised.max(other.promised),
             verified: self.verified.max(other.verified),
             settled: self.settled.max(other.settled),
+            growth: self.growth,
         }
+    }
+
+    /// The settlement of a store that has lost data.
+    pub(crate) fn withdrawn(self) -> Settlement {
+        Settlement { verified: Period::default(), growth: Growth { verified: 0, ..self.growth }, ..self }
     }
 
     /// The period whose beginning is the store's watermark.
@@ -69,6 +82,6 @@ impl Settlement {
 
     /// Returns the lower bound for counters: every new write must have a higher counter.
     pub(crate) fn counter_floor(self, periods: Periods) -> u64 {
-        periods.watermark(self.promised.max(self.settled))
+        periods.watermark(self.promised.max(self.settled)).max(self.growth.promised)
     }
 }

@@ -1,0 +1,23 @@
+//! [`Growth`]: the watermark that a cluster has from the moment when its only member took a second one.
+//!
+//! A single node deletes without tombstones. So if an older copy of its directory returns, only a watermark
+//! can tell the deleted values from those that the others lack. No period need settle for that: the single
+//! node has all writes, and so has each store that copies its keys from it, or from such a copy.
+
+/// What a store knows of the writes from before its cluster grew. Both fields are counters of writes, or 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Growth {
+    /// The last counter of the single node. The store creates only writes with higher ones.
+    pub promised: u64,
+    /// The store has every write up to this counter that was neither replaced nor deleted. It forgets that if
+    /// it loses data.
+    pub verified: u64,
+}
+
+impl Growth {
+    /// What a store may claim after it has copied some keys from a store with `self`, and the others from one
+    /// with `other`.
+    pub(crate) fn shared_with(self, other: Growth) -> Growth {
+        Growth { promised: self.promised.max(other.promised), verified: self.verified.min(other.verified) }
+    }
+}
