@@ -10,14 +10,14 @@
 
 use super::Reply;
 use super::task::{Progress, Task, TaskEnv};
-use crate::causality::{ConflictMode, SiblingSet};
+use crate::causality::{ConflictMode, LONGEST_REQUEST, SiblingSet};
 use crate::id::NodeId;
 use crate::message::{Message, Refusal};
 use crate::replica::DamagedRecord;
 use crate::store::StoreFailure;
 use std::time::Duration;
 
-/// The timeout for the reads, and separately for the write that follows them.
+/// How long the task waits for replicas that it can do without, and for the write that follows the reads.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The healing of one record.
@@ -38,6 +38,8 @@ pub(super) struct HealTask {
     /// Whether the joined result was sent to the damaged replica.
     sent: bool,
     deadline: Duration,
+    /// Until when it waits for replicas that it needs. A long value on a slow link may take as long as a request.
+    last_deadline: Duration,
 }
 
 impl HealTask {
@@ -70,6 +72,7 @@ impl HealTask {
             merged: SiblingSet::new(),
             sent: false,
             deadline: env.now() + STEP_TIMEOUT,
+            last_deadline: env.now() + LONGEST_REQUEST,
         })
     }
 
@@ -79,7 +82,9 @@ impl HealTask {
         let has_answered = |other| self.confirmed.contains(other) || self.unreadable.contains(other);
         let is_all_that_is_left = is_loss_accepted && self.others.iter().flatten().all(has_answered);
         if !is_all_that_is_left && !suffice(&self.confirmed, &self.others, node, env) {
-            return Progress::Done;
+            self.deadline = env.now() + STEP_TIMEOUT;
+            let may_get_more = !self.waiting.is_empty() && env.now() < self.last_deadline;
+            return if may_get_more { Progress::Waiting } else { Progress::Done };
         }
         (self.sent, self.deadline) = (true, env.now() + STEP_TIMEOUT);
         let set = self.merged.clone();
@@ -114,7 +119,7 @@ impl Task for HealTask {
         self.send(env)
     }
 
-    /// At the deadline the task continues without slow replicas. If the damaged replica itself does not
+    /// At the deadline the task continues without slow replicas, if it can. If the damaged replica itself does not
     /// answer, the task ends; the next read that meets the damage starts another one.
     fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.sent { Progress::Done } else { self.send(env) }

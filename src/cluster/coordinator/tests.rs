@@ -247,6 +247,22 @@ fn one_other_replica_of_three_is_not_enough_to_heal() {
 }
 
 #[test]
+fn healing_waits_for_a_slow_replica_that_it_needs() {
+    let mut bench = Bench::new(3);
+    let damaged = DamagedRecord::new(KEYSPACE, bench.key(true), NodeId(2));
+    let asked = bench.run(|c, node_env| c.heal(damaged, node_env));
+    let (own, other) = (question(&bench.sender.local.pop_front().unwrap()), question(sent(&asked)[0].1));
+    let answer = |question| Message::ReadAnswer { question, result: Ok(set(&[dot(7, 1)])) };
+    bench.run(|c, node_env| c.on_answer(answer(own), node_env));
+    for _ in 0..30 {
+        bench.now += Duration::from_secs(1);
+        assert!(bench.run(|c, node_env| c.tick(node_env)).is_empty());
+    }
+    let healing = bench.run(|c, node_env| c.on_answer(answer(other), node_env));
+    assert!(matches!(sent(&healing)[..], [(2, Message::Write { heals: true, .. })]));
+}
+
+#[test]
 fn a_forwarded_write_keeps_its_clients_deadline() {
     let mut bench = Bench::new(3);
     let key = bench.key(true);
