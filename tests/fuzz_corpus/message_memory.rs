@@ -31,15 +31,19 @@ fn message(kind: u64, seed: u64) -> Vec<u8> {
 #[test]
 fn reading_a_message_takes_a_small_multiple_of_its_bytes() {
     let _alone = ALONE.lock();
-    // A page answer (field 13) whose page (field 3) has 65,536 records of two bytes, each without key and
-    // set.
-    let mut dense = vec![0x6a, 0x84, 0x80, 0x08, 0x1a, 0x80, 0x80, 0x08];
-    dense.extend_from_slice(&[0x0a, 0].repeat(65_536));
+    // A page answer (field 13) whose page (field 3) has 65,536 of the shortest records: an empty key and an
+    // empty set.
+    let mut dense = vec![0x6a, 0x84, 0x80, 0x10, 0x1a, 0x80, 0x80, 0x10];
+    dense.extend_from_slice(&[0x0a, 2, 0x12, 0].repeat(65_536));
     let dense = sealed(dense);
     let taken = held(|| assert!(decode(&dense).is_ok()));
     println!("{taken} bytes for a page of {}", dense.len());
-    // Each record is in memory twice: as protobuf decodes it, and as the node uses it.
-    assert!(taken < 128 * dense.len());
+    assert!(taken < 40 * dense.len());
+    // Records of two bytes lack their set.
+    let mut lying = vec![0x6a, 0x84, 0x80, 0x08, 0x1a, 0x80, 0x80, 0x08];
+    lying.extend_from_slice(&[0x0a, 0].repeat(65_536));
+    let lying = sealed(lying);
+    assert!(held(|| assert!(decode(&lying).is_err())) < 64 * lying.len());
     let mut random = Random::new(5);
     let mut most = 0;
     for kind in 0..KINDS {

@@ -67,9 +67,8 @@ impl Clocks {
         Moment { wall_millis: self.walls.time_of_day().estimate(own), ..own }
     }
 
-    /// The time of writes in this step, in milliseconds since 1970.
-    pub(crate) fn write_millis(&self, now: Duration) -> u64 {
-        let estimate = self.estimate(now);
+    /// The time of writes at the moment of an [`estimate`](Self::estimate), in milliseconds since 1970.
+    pub(crate) fn write_millis(&self, estimate: Moment) -> u64 {
         if self.runs_ahead { self.writes.at(estimate) } else { estimate.wall_millis }
     }
 

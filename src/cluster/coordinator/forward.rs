@@ -77,7 +77,11 @@ impl ForwardTask {
                 continue;
             };
             let request = request.clone();
-            if env.ask(node, |question| Message::Forward { question, life: generation, request }) {
+            if env.ask(node, |question| Message::Forward {
+                question,
+                life: generation,
+                request: Box::new(request),
+            }) {
                 self.asked = Some(node);
                 return true;
             }

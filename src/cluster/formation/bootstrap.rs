@@ -68,7 +68,7 @@ impl Formation {
             self.next_try = out.now.monotonic + RETRY_INTERVAL;
             self.bootstrap.since.get_or_insert(out.now.monotonic);
             for address in self.bootstrap.addresses(config) {
-                out.send(&Address::from(address.as_str()), Message::Join(mine.clone()));
+                out.send(&Address::from(address.as_str()), Message::Join(Box::new(mine.clone())));
             }
         }
     }

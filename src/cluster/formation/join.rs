@@ -82,7 +82,7 @@ impl Formation {
             None
         };
         match answer {
-            Some(answer) => out.send(&reply_to, Message::Joined(answer)),
+            Some(answer) => out.send(&reply_to, Message::Joined(answer.map(Box::new))),
             None => self.add_member(info, reply_to, from, out),
         }
     }
@@ -120,7 +120,7 @@ impl Formation {
         if let Some(leader) = self.acting_address(out.sender.me)
             && !self.acts(out.sender.me)
         {
-            out.pass_on(&leader, reply_to, Message::Join(info));
+            out.pass_on(&leader, reply_to, Message::Join(Box::new(info)));
         }
     }
 

@@ -265,7 +265,7 @@ impl Formation {
     fn answer_claim(&self, to: &Address, epoch: u64, granted: bool, out: &mut Outbox<'_>) {
         let Some(state) = self.state.clone() else { return };
         let promised = self.leadership.promise.epoch;
-        out.send(to, Message::ClaimAnswer { epoch, granted, promised, state });
+        out.send(to, Message::ClaimAnswer { epoch, granted, promised, state: Box::new(state) });
     }
 
     /// Records that `node` has stored `state`, if that state does not list this node as a member.
@@ -503,7 +503,7 @@ fn ask(
     out: &mut Outbox<'_>,
 ) {
     for member in state.members.iter().filter(|member| nodes.contains(&member.id)) {
-        let claim = Message::Claim { epoch, state: (epoch > 0).then(|| state.clone()) };
+        let claim = Message::Claim { epoch, state: (epoch > 0).then(|| Box::new(state.clone())) };
         let recorded = Address::from(member.peer_address.as_str());
         out.send(known.new_addresses.get(&member.id).unwrap_or(&recorded), claim);
     }

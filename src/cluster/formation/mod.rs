@@ -409,7 +409,7 @@ impl Formation {
         self.has_contacted = true;
         let is_member = |address: &str| state.members.iter().any(|member| member.peer_address == address);
         for address in config.join.iter().filter(|address| !is_member(address) && **address != mine.peer) {
-            out.send(&Address::from(address.as_str()), Message::Join(mine.clone()));
+            out.send(&Address::from(address.as_str()), Message::Join(Box::new(mine.clone())));
         }
     }
 
@@ -429,7 +429,7 @@ impl Formation {
         for member in state.members.iter().filter(|member| member.id != me) {
             let address = Address::from(member.peer_address.as_str());
             if !self.stored_by.contains(&member.id) {
-                out.send(&address, Message::State(state.clone()));
+                out.send(&address, Message::State(Box::new(state.clone())));
             }
             out.send(&address, self.state_kept());
         }
@@ -568,12 +568,12 @@ impl Formation {
             StateChange::Join { info, reply_to } if state.ring.is_none() => {
                 let (you, generation) = (info.id, info.generation);
                 let answer = JoinAnswer { you, generation, state: state.clone() };
-                out.send(&reply_to, Message::Joined(Ok(answer)));
+                out.send(&reply_to, Message::Joined(Ok(Box::new(answer))));
             }
             StateChange::SetAddresses(addresses) => {
                 // Send the state directly, because gossip does not reach the new addresses yet.
                 for (_, address) in addresses {
-                    out.send(&Address::from(address.as_str()), Message::State(state.clone()));
+                    out.send(&Address::from(address.as_str()), Message::State(Box::new(state.clone())));
                 }
             }
             _ => {}

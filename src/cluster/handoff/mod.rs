@@ -422,7 +422,11 @@ fn as_new_write(question: QuestionId, hint: &HintKey, set: &SiblingSet, view: &C
         durability: Durability::Synced,
         timeout: ANSWER_TIMEOUT,
     };
-    Message::Forward { question, life: view.generation(hint.target).unwrap_or_default(), request }
+    Message::Forward {
+        question,
+        life: view.generation(hint.target).unwrap_or_default(),
+        request: Box::new(request),
+    }
 }
 
 #[cfg(test)]

@@ -42,11 +42,11 @@ pub struct Envelope {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
     /// Members and their heartbeats.
-    Gossip(Gossip),
+    Gossip(Box<Gossip>),
     /// A node asks to join the cluster, or a member asks to be recorded at another address.
-    Join(MemberInfo),
+    Join(Box<MemberInfo>),
     /// The answer to [`Join`](Message::Join): an identity, or why the node cannot join.
-    Joined(Result<JoinAnswer, JoinRefusal>),
+    Joined(Result<Box<JoinAnswer>, JoinRefusal>),
     /// Tells a node why it gets no other answer: what its join waits for, or that it is of another cluster.
     /// Only a node of a cluster with data sends it.
     Notice {
@@ -56,7 +56,7 @@ pub enum Message {
     /// Asks the leader to seal the ring: to assign the keys to nodes, so that writes can begin.
     SealWanted,
     /// The sender's cluster state, for nodes with an older one.
-    State(ClusterState),
+    State(Box<ClusterState>),
     /// The sender has stored the cluster state of this epoch.
     StateKept {
         /// The epoch.
@@ -65,7 +65,7 @@ pub enum Message {
     /// Asks for the receiver's cluster state.
     StateWanted,
     /// The sender's cluster state, from which the receiver's does not descend.
-    StateRefused(ClusterState),
+    StateRefused(Box<ClusterState>),
     /// Asks the receiver to confirm that it knows of no sealed ring, which means that it knows of no writes.
     SealProbe {
         /// The sender's number for the question.
@@ -84,7 +84,7 @@ pub enum Message {
         epoch: u64,
         /// The sender's cluster state. It may contain a new address of the sender that the receiver does not
         /// know yet. `None` if `epoch` is 0.
-        state: Option<ClusterState>,
+        state: Option<Box<ClusterState>>,
     },
     /// The answer to [`Claim`](Message::Claim).
     ClaimAnswer {
@@ -95,7 +95,7 @@ pub enum Message {
         /// The highest epoch that the sender has promised.
         promised: u64,
         /// The sender's cluster state.
-        state: ClusterState,
+        state: Box<ClusterState>,
     },
     /// Asks the leader to change the cluster, on behalf of an operator or a client.
     Wanted(WantedChange),
@@ -192,7 +192,7 @@ pub enum Message {
         /// whether it already executed the request. It answers that the outcome is unknown.
         life: u64,
         /// The request, with its remaining timeout.
-        request: Request,
+        request: Box<Request>,
     },
     /// The answer to a forwarded request.
     ForwardAnswer {

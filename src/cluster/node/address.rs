@@ -36,7 +36,7 @@ impl AddressRequest {
         }
         addresses.remove(mine.peer.as_str());
         for address in addresses {
-            out.send(&Address::from(address), Message::Join(mine.clone()));
+            out.send(&Address::from(address), Message::Join(Box::new(mine.clone())));
         }
         cluster.formation.request_address_change(mine, now);
     }

@@ -154,7 +154,7 @@ impl Cluster {
                 Target::Node(node) => membership.info(node).map(|info| Address::from(info.peer.as_str())),
             };
             if let Some(address) = address.filter(|address| *address != out.sender.reply_to) {
-                out.send(&address, Message::Gossip(gossip));
+                out.send(&address, Message::Gossip(Box::new(gossip)));
             }
         }
     }

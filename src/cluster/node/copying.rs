@@ -81,7 +81,7 @@ impl Copying {
         {
             let what = format!("the rebuild is done, {} records were pulled", rebuild.records());
             out.notice(Notice::Info(what));
-            settling.inherit(rebuild.growth(joins), out);
+            settling.inherit(rebuild.lone(joins), out);
             self.rebuild = None;
         }
         self.rebuild.is_none()

@@ -14,7 +14,7 @@ use crate::coordinator::Requester;
 use crate::event::{Effect, Moment, Notice};
 use crate::formation::Heard;
 use crate::id::{Address, NodeId};
-use crate::membership::{Change, Entry, Gossip, Note, Status, Target};
+use crate::membership::{Change, Entry, Gossip, MemberInfo, Note, Status, Target};
 use crate::message::{Envelope, JoinRefusal, Message, Refusal};
 use crate::request::Response;
 use crate::store::{KeyspaceId, Vote};
@@ -60,7 +60,7 @@ impl Node {
                     cluster.formation.end_displaced_join(info, out);
                 }
                 // Such a node knows only its `join` addresses, which may lack the leader's.
-                cluster.formation.pass_to_leader(info.clone(), reply_to, out);
+                cluster.formation.pass_to_leader(MemberInfo::clone(info), reply_to, out);
             } else if let Some(list) = &mut cluster.peers.list
                 && list.info(info.id).is_none_or(|known| known.peer != info.peer)
             {
@@ -110,7 +110,7 @@ impl Node {
                     // Nothing was done, so another replica can take the write.
                     requester.answer(Response::not_ready("the node is being stopped: ask another one"), out);
                 } else if is_new {
-                    self.queue.request(requester, request, cluster, data, out);
+                    self.queue.request(requester, *request, cluster, data, out);
                 }
             }
             Message::Read { .. }
@@ -187,10 +187,10 @@ impl Node {
                     generation: peers.info(node).map_or(0, |info| info.generation),
                     epoch: peers.info(node).map_or(0, |info| info.status.ring_epoch),
                 };
-                formation.join(info, reply_to.clone(), from, &known, out);
+                formation.join(*info, reply_to.clone(), from, &known, out);
             }
             Message::Joined(Ok(answer)) => {
-                formation.on_accepted(answer, config, &view.unreachable, now.monotonic);
+                formation.on_accepted(*answer, config, &view.unreachable, now.monotonic);
             }
             Message::Joined(Err(JoinRefusal { why, may_pass })) if formation.state().is_none() => {
                 let is_early = may_pass && now.monotonic < identity.verify_until + JOIN_PATIENCE;
@@ -201,12 +201,12 @@ impl Node {
             Message::SealWanted => formation.want_seal(out),
             Message::StateWanted => {
                 if let Some(state) = formation.state() {
-                    out.send(reply_to, Message::State(state.clone()));
+                    out.send(reply_to, Message::State(Box::new(state.clone())));
                 }
             }
             Message::State(state) => {
                 formation.on_state_of(from, &state, view.me);
-                formation.on_state(state);
+                formation.on_state(*state);
             }
             Message::SealProbe { probe } if !formation.is_sealed() => {
                 out.send(reply_to, Message::NotSealed { probe });
@@ -218,10 +218,10 @@ impl Node {
             Message::Claim { epoch, state }
                 if identity.stored.vouched && (!view.address_mismatch || formation.is_moving(view.me)) =>
             {
-                formation.on_claim(from, reply_to, (epoch, state), out);
+                formation.on_claim(from, reply_to, (epoch, state.map(|state| *state)), out);
             }
             Message::ClaimAnswer { epoch, granted, promised, state } => {
-                formation.on_claim_answer(from, (epoch, granted, promised), state);
+                formation.on_claim_answer(from, (epoch, granted, promised), *state);
             }
             Message::Wanted(change) => formation.on_wanted(change, from, out),
             _ => {}

@@ -224,7 +224,8 @@ impl Node {
         let clocks = &self.cluster.clocks;
         let (reached, estimate) = (clocks.reached(at), clocks.estimate(at));
         let follows_counters = protected!(self.cluster.config, WrongClocks);
-        let write_millis = if follows_counters { clocks.write_millis(at) } else { estimate.wall_millis };
+        let write_millis =
+            if follows_counters { clocks.write_millis(estimate) } else { estimate.wall_millis };
         self.sender.estimate_millis = estimate.wall_millis;
         self.sender.ahead_millis = write_millis - reached.wall_millis;
         reached

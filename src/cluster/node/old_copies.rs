@@ -60,7 +60,7 @@ impl Node {
             formation.on_ahead(reply_to);
         } else if mine.has_sole_voter(me) && !mine.is_member(*from) {
             // Either the caller was removed, or this node has counted past the real cluster.
-            out.send(reply_to, Message::State(mine.clone()));
+            out.send(reply_to, Message::State(Box::new(mine.clone())));
             out.send(reply_to, Message::StateWanted);
         } else if !formation.is_listening() {
             return Screened::Passes;
@@ -86,7 +86,7 @@ impl Node {
                 out.notice(Notice::Warning(format!(
                     "the node at {address} runs on an old copy of a directory, and its state of the cluster is refused"
                 )));
-                out.send(address, Message::StateRefused(mine.clone()));
+                out.send(address, Message::StateRefused(Box::new(mine.clone())));
                 formation.on_rival(address, theirs.epoch);
             }
             return Screened::Ends;

@@ -142,7 +142,7 @@ impl Bench {
             marks: marks.iter().map(|(id, number)| (NodeId(*id), *number)).collect(),
             ..Gossip::new(CLUSTER, entry(from, 1, 10 + self.now.as_millis() as u64, status))
         };
-        self.receive(from, Message::Gossip(gossip));
+        self.receive(from, Message::Gossip(Box::new(gossip)));
     }
 
     /// Returns this node's entry as another member would gossip it, with the current actor (incarnation) of
@@ -270,7 +270,7 @@ fn a_node_whose_state_differs_from_the_founders_stops_with_a_reason() {
     assert!(!divided(&bench, 2) && divided(&bench, 3) && bench.node.sender.stopped.is_none());
     bench.receive_gossip(2, Status { ring_digest: 8, ..status }, &[], Vec::new());
     assert!(divided(&bench, 2) && matches!(bench.sent.last(), Some((_, Message::StateWanted))));
-    bench.receive(2, Message::State(ClusterState { replicas: 5, ..state(2, 4) }));
+    bench.receive(2, Message::State(Box::new(ClusterState { replicas: 5, ..state(2, 4) })));
     assert!(bench.node.sender.stopped.as_ref().is_some_and(|why| why.contains("so keep it")));
     assert!(matches!(bench.write(), Some(Response::Rejected(_))));
 }
@@ -299,13 +299,13 @@ fn a_leader_whose_directory_is_an_older_copy_asks_all_others_what_they_know() {
     };
     let answer = |state| Message::ClaimAnswer { epoch: 0, granted: false, promised: 2048, state };
     bench.run_for(Duration::from_secs(1));
-    bench.receive(2, answer(state(1, 4)));
+    bench.receive(2, answer(Box::new(state(1, 4))));
     assert!(!grants(&mut bench, 3072), "it may have promised a later epoch to the third member");
-    bench.receive(3, answer(state(1, 5)));
+    bench.receive(3, answer(Box::new(state(1, 5))));
     bench.run_for(Duration::from_secs(1));
     assert!(!grants(&mut bench, 3072), "the new state may have other members, so all are asked again");
     for member in [2, 3] {
-        bench.receive(member, answer(state(1, 5)));
+        bench.receive(member, answer(Box::new(state(1, 5))));
     }
     bench.run_for(Duration::from_secs(1));
     assert_eq!(
@@ -315,9 +315,9 @@ fn a_leader_whose_directory_is_an_older_copy_asks_all_others_what_they_know() {
     );
     assert!(!grants(&mut bench, 2048) && grants(&mut bench, 4096) && !grants(&mut bench, 3072));
     // It has promised to accept no state from before epoch 4096.
-    bench.receive(3, Message::State(state(3, 4095)));
+    bench.receive(3, Message::State(Box::new(state(3, 4095))));
     assert_eq!(epoch(&bench), Some(5));
-    bench.receive(3, Message::State(state(3, 4096)));
+    bench.receive(3, Message::State(Box::new(state(3, 4096))));
     assert_eq!(epoch(&bench), Some(4096));
 }
 
@@ -335,7 +335,7 @@ fn a_keyspace_is_used_once_a_majority_has_stored_its_definition() {
         bench.step(Event::Request { id: RequestId(1), request: Request { keyspace: id, ..request() } });
         bench.answers.pop()
     };
-    bench.receive(2, Message::State(next));
+    bench.receive(2, Message::State(Box::new(next)));
     assert!(matches!(write(&mut bench), Some(Response::Rejected(_))), "the leader could lose it");
     // A state of another leader's term may lack the keyspace.
     bench.receive(3, Message::StateKept { epoch: 1024 });
@@ -351,7 +351,7 @@ fn an_older_copy_does_not_count_itself_towards_a_new_keyspace() {
     let mut next = state(2, 5);
     let (id, name, mode) = (KeyspaceId(5), "new".to_owned(), ConflictMode::Causal);
     next.keyspaces.push(KeyspaceDefinition { id, name, mode, replicas: 3 });
-    bench.receive(2, Message::State(next));
+    bench.receive(2, Message::State(Box::new(next)));
     assert!(matches!(bench.node.cluster.formation.state_kept(), Message::StateKept { epoch: 0 }));
     bench.receive(2, Message::StateKept { epoch: 5 });
     assert!(bench.node.undecided_keyspaces().is_empty(), "a server would take it for empty");
@@ -374,7 +374,7 @@ fn before_the_seal_a_founder_that_lost_its_directory_waits_for_the_epochs_of_oth
     bench.receive_gossip(3, Status { ring_epoch: 5, ..Status::default() }, &[], bench.itself());
     bench.run_for(Duration::from_secs(1));
     assert_eq!(epoch(&bench), Some(4), "it knows of more");
-    bench.receive(3, Message::State(unsealed(5)));
+    bench.receive(3, Message::State(Box::new(unsealed(5))));
     let mut before = bench.itself();
     Arc::make_mut(&mut before[0].info).incarnation += 1;
     for known in [Vec::new(), before] {
@@ -412,9 +412,9 @@ fn a_founder_that_lost_its_directory_before_the_seal_gets_its_identity_back() {
         };
         bench.sent.iter().find_map(joined)
     };
-    bench.receive(3, Message::Join(emptied(3)));
+    bench.receive(3, Message::Join(Box::new(emptied(3))));
     assert_eq!(answer(&bench), None, "the founder is asked, as before");
-    bench.receive(2, Message::Join(emptied(2)));
+    bench.receive(2, Message::Join(Box::new(emptied(2))));
     assert_eq!(answer(&bench), Some(NodeId(2)));
 }
 
@@ -423,7 +423,7 @@ fn a_forwarded_write_that_arrives_twice_is_executed_once() {
     let env = SimEnv::new();
     let mut bench = Bench::start(&env, &state(2, 4), 1);
     let life = bench.node.identity.stored.generation;
-    let handed = Message::Forward { question: QuestionId(8), life, request: request() };
+    let handed = Message::Forward { question: QuestionId(8), life, request: Box::new(request()) };
     let unknown = |(_, message): &(Address, Message)| {
         matches!(message, Message::ForwardAnswer { response: Response::Unknown { .. }, .. })
     };
@@ -445,7 +445,7 @@ fn a_forwarded_write_that_arrives_twice_is_executed_once() {
     assert_eq!(taken(&mut bench), 0);
     // The node cannot know which writes the other process with that generation executed.
     bench.sent.clear();
-    let other = Message::Forward { question: QuestionId(16), life: life + 50, request: request() };
+    let other = Message::Forward { question: QuestionId(16), life: life + 50, request: Box::new(request()) };
     bench.receive(3, other);
     assert!(bench.sent.iter().any(unknown), "{:?}", bench.sent);
     drop(bench);
@@ -558,7 +558,7 @@ fn a_removed_node_that_promised_a_later_epoch_learns_of_its_removal_from_a_major
         |m: &MemberRecord| RingMember { id: m.id, weight: 1, zone: m.zone.clone(), dc: m.dc.clone() };
     without.ring = Ring::place(16, 2, &without.members.iter().map(placed).collect::<Vec<_>>(), None).ok();
     for (member, epoch) in [(2, 4), (3, 5)] {
-        bench.receive(member, Message::State(without.clone()));
+        bench.receive(member, Message::State(Box::new(without.clone())));
         bench.run_for(Duration::from_millis(100));
         assert_eq!(bench.node.cluster_state().unwrap().epoch, epoch);
     }
@@ -615,7 +615,7 @@ fn a_node_that_was_forgotten_during_its_drain_keeps_its_data() {
         let mut without = state_of(vec![record(2), record(3)], 2, 5);
         let former = if is_forgotten { &mut without.former.forgotten } else { &mut without.former.left };
         former.push(NodeId(1));
-        bench.receive(2, Message::State(without));
+        bench.receive(2, Message::State(Box::new(without)));
         let why = bench.node.sender.stopped.unwrap();
         assert_eq!(why.contains("its data is on the others"), !is_forgotten, "{why}");
     }
@@ -626,7 +626,7 @@ fn a_copy_from_before_the_seal_believes_a_member_that_it_does_not_know() {
     let unsealed = ClusterState { ring: None, ..state_of(vec![record(1), record(2)], 2, 2) };
     let mut bench = Bench::start(&SimEnv::new(), &unsealed, 1);
     bench.receive_gossip(3, current(), &[(1, 1 << 40)], Vec::new());
-    bench.receive(3, Message::State(state(2, 4)));
+    bench.receive(3, Message::State(Box::new(state(2, 4))));
     assert!(bench.node.cluster.formation.is_sealed() && !bench.node.data.replica.answers_reads());
 }
 
@@ -640,7 +640,7 @@ fn a_copy_from_during_its_join_rebuilds_as_the_member_that_it_has_become() {
     }
     bench.run_for(Duration::from_millis(100));
     assert!(has_said(&bench, "this node joins") && !has_said(&bench, "this store lost data"));
-    bench.receive(2, Message::State(state(2, 5)));
+    bench.receive(2, Message::State(Box::new(state(2, 5))));
     assert!(has_said(&bench, "this store lost data"));
 }
 
@@ -652,7 +652,7 @@ fn a_sole_voter_goes_on_after_it_has_refused_the_state_of_an_old_copy() {
     let ahead = Status { ring_epoch: 9, sealed: true, ..Status::default() };
     bench.receive_gossip(2, ahead, &[], Vec::new());
     assert!(bench.node.cluster.formation.is_listening());
-    bench.receive(2, Message::State(state_of(vec![record(2)], 2, 9)));
+    bench.receive(2, Message::State(Box::new(state_of(vec![record(2)], 2, 9))));
     for _ in 0..2 {
         bench.run_for(Duration::from_millis(100));
         assert!(matches!(bench.write(), Some(Response::Written { .. })));

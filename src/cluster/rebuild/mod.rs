@@ -53,7 +53,7 @@ use crate::id::{Address, NodeId};
 use crate::message::QuestionId;
 use crate::outbox::Outbox;
 use crate::state::ClusterState;
-use crate::store::{COPIED_RECORDS, Growth, KeyspaceId, KeyspaceLeaves, LEAVES, MAX_COPIED_RECORDS};
+use crate::store::{COPIED_RECORDS, KeyspaceId, KeyspaceLeaves, LEAVES, LoneWrites, MAX_COPIED_RECORDS};
 use crate::tree::CollectTree;
 use crate::window::Window;
 use damage::Damage;
@@ -156,8 +156,8 @@ pub(crate) struct Rebuild {
     /// Since when it has waited only for members that cannot be reached.
     absent_since: Option<Duration>,
     damage: Damage,
-    /// What all pages so far have in common.
-    growth: Option<Growth>,
+    /// What all pages so far have said of the writes from before the cluster grew.
+    lone: Option<LoneWrites>,
 }
 
 impl Rebuild {
@@ -246,9 +246,9 @@ impl Rebuild {
 
     /// What the store may claim once the rebuild is done. Only a join is sure to have read each of its keys
     /// from some store, and only if no loss was accepted.
-    pub(crate) fn growth(&self, joins: bool) -> Growth {
-        let growth = self.growth.unwrap_or_default();
-        if joins && !self.accepted { growth } else { Growth { verified: 0, ..growth } }
+    pub(crate) fn lone(&self, joins: bool) -> LoneWrites {
+        let lone = self.lone.unwrap_or_default();
+        if joins && !self.accepted { lone } else { LoneWrites { verified: 0, ..lone } }
     }
 
     /// The number of records stored so far.

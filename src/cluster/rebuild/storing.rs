@@ -80,8 +80,8 @@ impl Rebuild {
         source.was_rebuilding |= !ready;
         let Some(&keyspace) = self.keyspaces.get(source.keyspace) else { return };
         self.damage.note(node, source, keyspace, &page);
-        let Page { mut records, next, growth, .. } = page;
-        self.growth = Some(self.growth.map_or(growth, |so_far| so_far.shared_with(growth)));
+        let Page { mut records, next, lone, .. } = page;
+        self.lone = Some(self.lone.map_or(lone, |so_far| so_far.shared_with(lone)));
         match next {
             Some(next) => source.from = next,
             None => source.is_at_end = true,

@@ -27,7 +27,7 @@ use crate::consensus::Ballot;
 use crate::event::{Moment, Ticket};
 use crate::id::NodeId;
 use crate::outbox::Outbox;
-use crate::store::{Growth, Settlement, StoreOperation, StoreOutcome};
+use crate::store::{LoneWrites, Settlement, StoreOperation, StoreOutcome};
 use std::time::Duration;
 
 /// The shortest time between two operations on the store. Each one waits for the disk.
@@ -68,13 +68,13 @@ impl Settling {
     pub(crate) fn settled(&self) -> (Period, u64) {
         let settled = self.stored.settled;
         let watermark = self.periods.map_or(0, |periods| periods.watermark(settled));
-        (settled, watermark.max(self.stored.growth.promised))
+        (settled, watermark.max(self.stored.lone.promised))
     }
 
-    /// Passes the growth of a finished rebuild to the store.
-    pub(crate) fn inherit(&mut self, growth: Growth, out: &mut Outbox<'_>) {
-        if growth != Growth::default() {
-            self.ask(StoreOperation::Inherit(growth), out);
+    /// Tells the store what the sources of a finished rebuild know of the lone writes.
+    pub(crate) fn inherit(&mut self, lone: LoneWrites, out: &mut Outbox<'_>) {
+        if lone != LoneWrites::default() {
+            self.ask(StoreOperation::Inherit(lone), out);
         }
     }
 

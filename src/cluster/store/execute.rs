@@ -127,7 +127,7 @@ impl Store {
                 let (number, commit) = self.marks.keep(marks, self.identity().base)?;
                 return Ok((StoreOutcome::Mark(number), Some(commit)));
             }
-            StoreOperation::Inherit(growth) => progress.inherit(growth, hints)?,
+            StoreOperation::Inherit(lone) => progress.inherit(lone, hints)?,
             StoreOperation::Adopt(identity) => progress.adopt(identity).map(done)?,
         };
         Ok((outcome, None))

@@ -94,4 +94,4 @@ pub use replicated::size::DataSize;
 pub use single_copy::{KeyVersion, Pair, Seen, Swept, Update};
 pub use store::Store;
 pub(crate) use votes::{MAX_ATOMIC_BYTES, journal};
-pub use watermark::{Growth, KeyspaceLeaves, PREV_FOLD_NAME, Settlement, add_leaves};
+pub use watermark::{KeyspaceLeaves, LoneWrites, PREV_FOLD_NAME, Settlement, add_leaves};

@@ -374,7 +374,7 @@ pub enum StoreOperation {
     KeepShift(crate::causality::Shift),
     /// Takes over what the sources of a finished copy know of the writes from before the cluster grew. The
     /// outcome is [`StoreOutcome::Settled`], once it is durable.
-    Inherit(super::Growth),
+    Inherit(super::LoneWrites),
     /// Replaces the identity of the store. The outcome is [`StoreOutcome::Done`], once it is durable.
     Adopt(super::Identity),
 }
@@ -460,7 +460,7 @@ pub struct Page {
     /// The storage key at which the next page begins; `None` at the end.
     pub next: Option<Vec<u8>>,
     /// What the store knew of the writes from before the cluster grew.
-    pub growth: super::Growth,
+    pub lone: super::LoneWrites,
 }
 
 impl Page {

@@ -10,7 +10,7 @@ use super::layout;
 use super::lock::locked;
 use super::operation::StoreOutcome;
 use super::replicated::ReplicatedKeyspace;
-use super::watermark::{Growth, SETTLEMENT_KEY, Settlement, Watermark};
+use super::watermark::{LoneWrites, SETTLEMENT_KEY, Settlement, Watermark};
 use crate::causality::{Ends, Era, Shift};
 use esker::{Durability, Slice};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -76,7 +76,7 @@ impl Progress {
     }
 
     /// Replaces the identity of the store. Withdraws the watermark first if the identity says that the store
-    /// is empty. Begins a [`Growth`] if it says that the store is no longer alone.
+    /// is empty. If it says that the store is no longer alone, all writes so far are [`LoneWrites`].
     pub(crate) fn adopt(&self, identity: Identity) -> Result<()> {
         // The lock keeps a verification from being stored in between.
         let mut stored = locked(&self.settlement);
@@ -91,30 +91,30 @@ impl Progress {
             && stays_whole
             && let Some(last) = author.last_dot()
         {
-            self.keep_growth(&mut stored, Growth { promised: last.counter, verified: last.counter })?;
+            self.keep_lone(&mut stored, LoneWrites { promised: last.counter, verified: last.counter })?;
         }
         author.adopt(identity)
     }
 
-    /// Takes over the [`Growth`] of the stores whose data this one has copied. That is durable when this
+    /// Takes over the [`LoneWrites`] of the stores whose data this one has copied. That is durable when this
     /// returns.
-    pub(crate) fn inherit(&self, mut growth: Growth, hints: &Hints) -> Result<StoreOutcome> {
+    pub(crate) fn inherit(&self, mut lone: LoneWrites, hints: &Hints) -> Result<StoreOutcome> {
         let mut stored = locked(&self.settlement);
         if self.lost_since.load(Ordering::Acquire) > 0 {
-            growth.verified = 0;
+            lone.verified = 0;
         }
-        self.keep_growth(&mut stored, growth)?;
+        self.keep_lone(&mut stored, lone)?;
         Ok(self.outcome(*stored, hints))
     }
 
-    fn keep_growth(&self, stored: &mut Settlement, new: Growth) -> Result<()> {
-        let old = stored.growth;
-        let growth =
-            Growth { promised: old.promised.max(new.promised), verified: old.verified.max(new.verified) };
-        if growth == old {
+    fn keep_lone(&self, stored: &mut Settlement, new: LoneWrites) -> Result<()> {
+        let old = stored.lone;
+        let lone =
+            LoneWrites { promised: old.promised.max(new.promised), verified: old.verified.max(new.verified) };
+        if lone == old {
             return Ok(());
         }
-        self.keep(stored, Settlement { growth, ..*stored })
+        self.keep(stored, Settlement { lone, ..*stored })
     }
 
     fn withdraw(&self, stored: &mut Settlement) -> Result<()> {

@@ -310,14 +310,14 @@ impl World {
         let at = self.now.as_nanos() as u64;
         self.trace = xxhash_rust::xxh3::xxh3_64_with_seed(&bytes, self.trace ^ at ^ to as u64);
         let Message::Gossip(received) = decode(&bytes).unwrap().message else { panic!("it is no gossip") };
-        received
+        *received
     }
 }
 
 /// Gossip as it is sent.
 pub(super) fn bytes_of(gossip: &Gossip) -> Vec<u8> {
     let info = &gossip.from.info;
-    let message = Message::Gossip(gossip.clone());
+    let message = Message::Gossip(Box::new(gossip.clone()));
     let mut bytes = Vec::new();
     encode(
         &Envelope {

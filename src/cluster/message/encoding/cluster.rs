@@ -1,6 +1,6 @@
 //! The mapping of the cluster state, and of changes to it.
 
-use super::field::{Field, Unpacked, enumeration, kind, message, oneof, outcome};
+use super::field::{Field, Unpacked, enumeration, kind, message, oneof, outcome, required};
 use super::malformed::MalformedMessage::Invalid;
 use super::proto::{self, wanted_change};
 use crate::causality::ConflictMode;
@@ -13,6 +13,7 @@ use prost::bytes::Bytes;
 message!(ClusterState, proto::ClusterState, {
     cluster, founder, epoch, replicas, partitions, members, former, keyspaces, ring, other_ring, resize
 }, check: check_state);
+required!(Box<ClusterState>, Box<proto::ClusterState>);
 message!(FormerMembers, proto::FormerMembers, { since, left, forgotten });
 message!(MemberRecord, proto::MemberRecord, { id, peer_address, weight, zone, dc });
 message!(KeyspaceDefinition, proto::KeyspaceDefinition, { id, name, mode, replicas });
@@ -37,9 +38,9 @@ impl Field<Bytes> for Ring {
 
 message!(JoinAnswer, proto::JoinAnswer, { you, generation, state });
 message!(JoinRefusal, proto::JoinRefusal, { why, may_pass });
-outcome!(Result<JoinAnswer, JoinRefusal>, proto::joined::Result);
+outcome!(Result<Box<JoinAnswer>, JoinRefusal>, proto::joined::Result);
 
-impl Field<proto::Joined> for Result<JoinAnswer, JoinRefusal> {
+impl Field<proto::Joined> for Result<Box<JoinAnswer>, JoinRefusal> {
     fn pack(&self) -> proto::Joined {
         proto::Joined { result: self.pack() }
     }

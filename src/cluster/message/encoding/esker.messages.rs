@@ -12,11 +12,11 @@ pub struct Envelope {
     #[prost(string, tag = "3")]
     pub reply_to: ::prost::alloc::string::String,
     /// The cluster's time, as well as the sender can tell.
-    #[prost(fixed64, tag = "55")]
+    #[prost(fixed64, tag = "4")]
     pub sent_millis: u64,
     #[prost(
         oneof = "envelope::Message",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 45, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 40, 50, 51"
+        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41"
     )]
     pub message: ::core::option::Option<envelope::Message>,
 }
@@ -24,78 +24,79 @@ pub struct Envelope {
 pub mod envelope {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Message {
-        #[prost(message, tag = "4")]
-        Read(super::Read),
+        /// The messages of requests have the numbers that take one byte.
         #[prost(message, tag = "5")]
-        ReadAnswer(super::ReadAnswer),
+        Read(super::Read),
         #[prost(message, tag = "6")]
-        Write(super::Write),
+        ReadAnswer(super::ReadAnswer),
         #[prost(message, tag = "7")]
-        WriteAnswer(super::WriteAnswer),
+        Write(super::Write),
         #[prost(message, tag = "8")]
-        Forward(super::Forward),
+        WriteAnswer(super::WriteAnswer),
         #[prost(message, tag = "9")]
-        ForwardAnswer(super::ForwardAnswer),
+        WriteReport(super::WriteReport),
         #[prost(message, tag = "10")]
-        Vote(super::VoteWanted),
+        Forward(super::Forward),
         #[prost(message, tag = "11")]
-        EarlyPromise(super::EarlyPromise),
+        ForwardAnswer(super::ForwardAnswer),
         #[prost(message, tag = "12")]
-        Page(super::PageWanted),
+        Vote(super::VoteWanted),
         #[prost(message, tag = "13")]
         PageAnswer(super::PageAnswer),
         #[prost(message, tag = "14")]
-        Gossip(super::Gossip),
+        EarlyPromise(super::EarlyPromise),
         #[prost(message, tag = "16")]
-        Join(super::MemberInfo),
+        Gossip(::prost::alloc::boxed::Box<super::Gossip>),
         #[prost(message, tag = "17")]
-        Joined(super::Joined),
+        Join(::prost::alloc::boxed::Box<super::MemberInfo>),
         #[prost(message, tag = "18")]
-        SealWanted(super::Nothing),
+        Joined(super::Joined),
         #[prost(message, tag = "19")]
-        State(super::ClusterState),
+        SealWanted(super::Nothing),
         #[prost(message, tag = "20")]
-        StateKept(super::StateKept),
+        State(::prost::alloc::boxed::Box<super::ClusterState>),
         #[prost(message, tag = "21")]
-        StateWanted(super::Nothing),
-        #[prost(message, tag = "45")]
-        StateRefused(super::ClusterState),
+        StateKept(super::StateKept),
         #[prost(message, tag = "22")]
-        SealProbe(super::Probe),
+        StateWanted(super::Nothing),
         #[prost(message, tag = "23")]
-        NotSealed(super::Probe),
+        StateRefused(::prost::alloc::boxed::Box<super::ClusterState>),
         #[prost(message, tag = "24")]
-        Claim(super::Claim),
+        SealProbe(super::Probe),
         #[prost(message, tag = "25")]
-        ClaimAnswer(super::ClaimAnswer),
+        NotSealed(super::Probe),
         #[prost(message, tag = "26")]
-        Wanted(super::WantedChange),
+        Claim(super::Claim),
         #[prost(message, tag = "27")]
-        PromiseWanted(super::PromiseWanted),
+        ClaimAnswer(super::ClaimAnswer),
         #[prost(message, tag = "28")]
-        Promised(super::Promised),
+        Wanted(super::WantedChange),
         #[prost(message, tag = "29")]
-        CopyLeaves(super::CopyLeaves),
+        PromiseWanted(super::PromiseWanted),
         #[prost(message, tag = "30")]
-        Known(super::Known),
+        Promised(super::Promised),
         #[prost(message, tag = "31")]
-        Clear(super::Clear),
+        Page(super::PageWanted),
         #[prost(message, tag = "32")]
-        Compare(super::Compare),
+        CopyLeaves(super::CopyLeaves),
         #[prost(message, tag = "33")]
-        CompareAnswer(super::CompareAnswer),
+        Known(super::Known),
         #[prost(message, tag = "34")]
-        ListKeys(super::ListKeys),
+        Clear(super::Clear),
         #[prost(message, tag = "35")]
-        KeyList(super::KeyListAnswer),
+        Compare(super::Compare),
         #[prost(message, tag = "36")]
-        Notice(super::Notice),
-        #[prost(message, tag = "40")]
-        WriteReport(super::WriteReport),
-        #[prost(message, tag = "50")]
+        CompareAnswer(super::CompareAnswer),
+        #[prost(message, tag = "37")]
+        ListKeys(super::ListKeys),
+        #[prost(message, tag = "38")]
+        KeyList(super::KeyListAnswer),
+        #[prost(message, tag = "39")]
         ListGaps(super::ListGaps),
-        #[prost(message, tag = "51")]
+        #[prost(message, tag = "40")]
         GapList(super::GapListAnswer),
+        #[prost(message, tag = "41")]
+        Notice(super::Notice),
     }
 }
 /// A case without content.
@@ -147,7 +148,7 @@ pub struct Sibling {
     #[prost(fixed64, tag = "3")]
     pub hash: u64,
     /// The dot that the write had first, if a proposer of a linearizable keyspace has stored it again.
-    #[prost(message, optional, tag = "55")]
+    #[prost(message, optional, tag = "7")]
     pub origin: ::core::option::Option<Dot>,
     #[prost(oneof = "sibling::Content", tags = "4, 5, 6")]
     pub content: ::core::option::Option<sibling::Content>,
@@ -403,7 +404,7 @@ pub struct LeafRange {
     #[prost(uint32, tag = "2")]
     pub end: u32,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PageAnswer {
     #[prost(uint64, tag = "1")]
     pub question: u64,
@@ -414,7 +415,7 @@ pub struct PageAnswer {
 }
 /// Nested message and enum types in `PageAnswer`.
 pub mod page_answer {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Result {
         #[prost(message, tag = "3")]
         Done(super::Page),
@@ -422,10 +423,11 @@ pub mod page_answer {
         Refused(super::Refusal),
     }
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Page {
-    #[prost(message, repeated, tag = "1")]
-    pub records: ::prost::alloc::vec::Vec<Record>,
+    /// Each is an encoded Record with a set. So a receiver can decode them one by one, and holds no page twice.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub unreadable: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(bool, tag = "3")]
@@ -435,11 +437,11 @@ pub struct Page {
     #[prost(uint32, repeated, tag = "5")]
     pub gap_leaves: ::prost::alloc::vec::Vec<u32>,
     #[prost(message, optional, tag = "6")]
-    pub growth: ::core::option::Option<Growth>,
+    pub lone: ::core::option::Option<LoneWrites>,
 }
-/// Counters of writes. `store/watermark/growth.rs` explains them.
+/// Counters of writes. `store/watermark/lone_writes.rs` explains them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Growth {
+pub struct LoneWrites {
     #[prost(fixed64, tag = "1")]
     pub promised: u64,
     #[prost(fixed64, tag = "2")]
@@ -617,7 +619,7 @@ pub struct Proposed {
     #[prost(message, optional, tag = "2")]
     pub change: ::core::option::Option<Change>,
     /// As in Sibling.
-    #[prost(message, optional, tag = "55")]
+    #[prost(message, optional, tag = "3")]
     pub origin: ::core::option::Option<Dot>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -651,8 +653,8 @@ pub struct Forward {
     pub question: u64,
     #[prost(uint64, tag = "2")]
     pub life: u64,
-    #[prost(message, optional, tag = "3")]
-    pub request: ::core::option::Option<Request>,
+    #[prost(message, optional, boxed, tag = "3")]
+    pub request: ::core::option::Option<::prost::alloc::boxed::Box<Request>>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardAnswer {
@@ -992,7 +994,7 @@ pub mod joined {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Result {
         #[prost(message, tag = "1")]
-        Done(super::JoinAnswer),
+        Done(::prost::alloc::boxed::Box<super::JoinAnswer>),
         #[prost(message, tag = "2")]
         Refused(super::JoinRefusal),
     }
@@ -1033,8 +1035,8 @@ pub struct Probe {
 pub struct Claim {
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    #[prost(message, optional, tag = "2")]
-    pub state: ::core::option::Option<ClusterState>,
+    #[prost(message, optional, boxed, tag = "2")]
+    pub state: ::core::option::Option<::prost::alloc::boxed::Box<ClusterState>>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClaimAnswer {
@@ -1044,8 +1046,8 @@ pub struct ClaimAnswer {
     pub granted: bool,
     #[prost(uint64, tag = "3")]
     pub promised: u64,
-    #[prost(message, optional, tag = "4")]
-    pub state: ::core::option::Option<ClusterState>,
+    #[prost(message, optional, boxed, tag = "4")]
+    pub state: ::core::option::Option<::prost::alloc::boxed::Box<ClusterState>>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WantedChange {
@@ -1212,11 +1214,11 @@ pub struct Note {
     pub delays_clients: bool,
     #[prost(uint64, tag = "12")]
     pub announced: u64,
-    #[prost(uint64, tag = "55")]
+    #[prost(uint64, tag = "13")]
     pub vote_millis: u64,
-    #[prost(uint64, tag = "60")]
+    #[prost(uint64, tag = "14")]
     pub steps: u64,
-    #[prost(uint64, optional, tag = "61")]
+    #[prost(uint64, optional, tag = "15")]
     pub room_bytes: ::core::option::Option<u64>,
 }
 /// Periods have 2^18 ms by default, and are counted from 1970. `settling/mod.rs` explains them.

@@ -233,7 +233,12 @@ impl<T: Field<P>, P> Field<Vec<P>> for Vec<T> {
     }
 
     fn unpack(packed: Vec<P>) -> Unpacked<Self> {
-        packed.into_iter().map(T::unpack).collect()
+        // `collect` would not know the length, and allocate several times.
+        let mut items = Vec::with_capacity(packed.len());
+        for item in packed {
+            items.push(T::unpack(item)?);
+        }
+        Ok(items)
     }
 }
 
@@ -251,6 +256,16 @@ impl<T: Field<P>, P> Field<P> for Arc<T> {
     }
 }
 
+impl<T: Field<P>, P> Field<Box<P>> for Box<T> {
+    fn pack(&self) -> Box<P> {
+        Box::new(T::pack(self))
+    }
+
+    fn unpack(packed: Box<P>) -> Unpacked<Self> {
+        T::unpack(*packed).map(Box::new)
+    }
+}
+
 impl Field<proto::Nothing> for () {
     fn pack(&self) -> proto::Nothing {
         proto::Nothing {}
@@ -261,13 +276,18 @@ impl Field<proto::Nothing> for () {
     }
 }
 
-/// Neither direction copies the bytes.
+/// Up to this length, a copy takes no more memory than a reference to the frame.
+const COPIED_LEN: usize = 32;
+
 impl Field<Bytes> for Slice {
     fn pack(&self) -> Bytes {
         Bytes::from_owner(self.clone())
     }
 
     fn unpack(packed: Bytes) -> Unpacked<Self> {
+        if packed.len() <= COPIED_LEN {
+            return Ok(Slice::copy_from(&packed));
+        }
         Ok(Slice::from_owner(Arc::new(packed)))
     }
 }

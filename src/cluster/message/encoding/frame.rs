@@ -14,6 +14,9 @@ use prost::bytes::Bytes;
 const CHECKSUM_TAG: u8 = 15 << 3 | 5;
 pub(super) const CHECKSUM_LEN: usize = 5;
 
+/// Most messages are no longer than this. To compute the exact length would take another pass.
+const USUAL_LEN: usize = 512;
+
 fn checksum_of(covered: &[u8]) -> [u8; CHECKSUM_LEN] {
     let [a, b, c, d] = crc32c::crc32c(covered).to_le_bytes();
     [CHECKSUM_TAG, a, b, c, d]
@@ -29,7 +32,7 @@ pub(super) fn seal(out: &mut Vec<u8>, start: usize) {
 pub fn encode(envelope: &Envelope, out: &mut Vec<u8>) {
     let start = out.len();
     let packed: proto::Envelope = envelope.pack();
-    out.reserve(packed.encoded_len() + CHECKSUM_LEN);
+    out.reserve(USUAL_LEN);
     packed.encode_raw(out);
     seal(out, start);
 }
@@ -53,7 +56,10 @@ pub fn decode_shared(mut frame: Bytes) -> Result<Envelope, MalformedMessage> {
         _ => return Err(MalformedMessage::Checksum),
     }
     frame.truncate(frame.len() - CHECKSUM_LEN);
-    let packed =
-        proto::Envelope::decode(frame).map_err(|error| MalformedMessage::Protobuf(error.to_string()))?;
-    Envelope::unpack(packed)
+    Envelope::unpack(decode_part::<proto::Envelope>(frame)?)
+}
+
+/// Decodes a protobuf message, whose byte strings share `bytes`.
+pub(super) fn decode_part<M: Message + Default>(bytes: Bytes) -> Result<M, MalformedMessage> {
+    M::decode(bytes).map_err(|error| MalformedMessage::Protobuf(error.to_string()))
 }

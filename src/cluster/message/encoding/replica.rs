@@ -1,20 +1,23 @@
 //! The mapping of what replicas are asked and what they answer: records, digests, votes and refusals.
 
 use super::field::{Field, Unpacked, kind, message, oneof, outcome, required};
+use super::frame::decode_part;
 use super::malformed::MalformedMessage::{Invalid, UnknownKind};
 use super::proto::{self, store_failure, vote};
 use crate::causality::SiblingSet;
 use crate::message::{EarlyPromise, Refusal};
 use crate::store::{
-    Change, CopiedLeaves, DigestRange, GapList, Growth, KeyDigest, KeyList, Page, Parts, Proposed, Record,
-    StoreFailure, Vote,
+    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, LoneWrites, Page, Parts, Proposed,
+    Record, StoreFailure, Vote,
 };
 use esker::Durability;
+use prost::Message;
+use prost::bytes::Bytes;
 use std::ops::Range;
 
 message!(Record, proto::Record, { key, set });
-message!(Page, proto::Page, { records, unreadable, gap, gap_leaves, next, growth });
-message!(Growth, proto::Growth, { promised, verified });
+message!(Page, proto::Page, { records, unreadable, gap, gap_leaves, next, lone });
+message!(LoneWrites, proto::LoneWrites, { promised, verified });
 message!(CopiedLeaves, proto::CopiedLeaves, { leaves, digest });
 message!(Range<u32>, proto::LeafRange, { start, end });
 message!(KeyList, proto::KeyList, { keys, next });
@@ -22,6 +25,20 @@ message!(GapList, proto::GapList, { gaps, next });
 message!(KeyDigest, proto::KeyDigest, { token, digest, newest, oldest });
 message!(EarlyPromise, proto::EarlyPromise, { quoted, keyspace, epoch, ballot, records });
 message!(DigestRange, proto::DigestRange, { depth, index }, check: check_range);
+
+impl Field<Bytes> for Record {
+    fn pack(&self) -> Bytes {
+        Field::<proto::Record>::pack(self).encode_to_vec().into()
+    }
+
+    fn unpack(packed: Bytes) -> Unpacked<Self> {
+        let record: proto::Record = decode_part(packed)?;
+        if record.set.is_none() {
+            return Err(Invalid("a record has no set"));
+        }
+        Field::unpack(record)
+    }
+}
 
 fn check_range(range: &DigestRange) -> Unpacked<()> {
     if !range.is_valid() {

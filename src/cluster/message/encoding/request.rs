@@ -1,12 +1,13 @@
 //! The mapping of client requests and responses, which one node forwards to another.
 
-use super::field::{Field, Unpacked, kind, message, oneof, pair};
+use super::field::{Field, Unpacked, kind, message, oneof, pair, required};
 use super::proto::{self, condition, operation, rejection, response};
 use crate::causality::Dot;
 use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request, Response, Version};
 use esker::Slice;
 
 message!(Request, proto::Request, { keyspace, operation, level, sloppy, durability, timeout });
+required!(Box<Request>, Box<proto::Request>);
 
 oneof!(Level, proto::level::Kind, values: [Count],
     Any: proto::Nothing {},

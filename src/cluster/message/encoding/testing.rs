@@ -20,8 +20,8 @@ use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request,
 use crate::ring::{Ring, RingMember, Token};
 use crate::state::{ClusterState, FormerMembers, MemberRecord, Resize};
 use crate::store::{
-    Change, CopiedLeaves, DigestRange, GapList, Growth, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId,
-    LAST_DEPTH, Page, Proposed, Record, StoreFailure, Vote,
+    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId,
+    LAST_DEPTH, LoneWrites, Page, Proposed, Record, StoreFailure, Vote,
 };
 use esker::{Durability, Slice};
 use std::sync::Arc;
@@ -234,17 +234,17 @@ impl Maker {
     fn message(&mut self, kind: u64) -> Message {
         let question = QuestionId(self.number());
         match kind {
-            0 => Message::Gossip(self.gossip()),
-            1 => Message::Join(self.info()),
+            0 => Message::Gossip(Box::new(self.gossip())),
+            1 => Message::Join(Box::new(self.info())),
             2 => Message::Joined(if self.yes() {
-                Ok(self.join_answer())
+                Ok(Box::new(self.join_answer()))
             } else {
                 Err(JoinRefusal { why: self.text(), may_pass: self.yes() })
             }),
             3 => Message::SealWanted,
-            4 => Message::State(self.state()),
+            4 => Message::State(Box::new(self.state())),
             5 => Message::StateKept { epoch: self.number() },
-            6 if self.yes() => Message::StateRefused(self.state()),
+            6 if self.yes() => Message::StateRefused(Box::new(self.state())),
             6 => Message::StateWanted,
             7 => Message::Read { question, keyspace: self.keyspace(), key: self.key(), bodies: self.yes() },
             8 => Message::ReadAnswer { question, result: self.outcome(Maker::set) },
@@ -263,7 +263,7 @@ impl Maker {
                 Message::WriteReport { question, ready: self.yes(), unseen }
             }
             10 => Message::WriteAnswer { question, result: self.outcome(|_| ()) },
-            11 => Message::Forward { question, life: self.number(), request: self.request() },
+            11 => Message::Forward { question, life: self.number(), request: Box::new(self.request()) },
             12 => Message::ForwardAnswer { question, response: self.response() },
             13 => Message::Page {
                 question,
@@ -303,12 +303,12 @@ impl Maker {
                 let (keyspace, from, records) = (self.keyspace(), self.bytes(30), self.small());
                 Message::CopyLeaves { question, keyspace, leaves, from, records }
             }
-            23 => Message::Claim { epoch: self.number(), state: self.option(Maker::state) },
+            23 => Message::Claim { epoch: self.number(), state: self.option(Maker::state).map(Box::new) },
             24 => Message::ClaimAnswer {
                 epoch: self.number(),
                 granted: self.yes(),
                 promised: self.number(),
-                state: self.state(),
+                state: Box::new(self.state()),
             },
             25 => Message::Wanted(self.wanted()),
             27 => {
@@ -403,7 +403,7 @@ impl Maker {
             gap: self.yes(),
             gap_leaves: self.leaves(),
             next: self.option(|maker| maker.bytes(30)),
-            growth: Growth { promised: self.number(), verified: self.number() },
+            lone: LoneWrites { promised: self.number(), verified: self.number() },
         }
     }
 

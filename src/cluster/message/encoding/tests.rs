@@ -129,14 +129,14 @@ fn unknown_fields_are_ignored_at_any_depth() {
     let sent = write("key".into(), vec!["value".into()]);
     let packed: proto::Envelope = sent.pack();
     let unknown = field(99, b"later");
-    let additions = [field(6, &[field(4, &unknown), unknown.clone()].concat()), field(1, &unknown)];
+    let additions = [field(7, &[field(4, &unknown), unknown.clone()].concat()), field(1, &unknown)];
     assert_eq!(decode(&sealed([packed.encode_to_vec(), additions.concat()].concat())), Ok(sent));
 }
 
 #[test]
 fn unknown_kinds_are_told_from_damage() {
     assert_eq!(decode(&sealed(field(99, b""))), Err(MalformedMessage::UnknownKind("Message")));
-    let refusal = field(7, &field(3, &field(99, b"")));
+    let refusal = field(8, &field(3, &field(99, b"")));
     assert_eq!(decode(&sealed(refusal)), Err(MalformedMessage::UnknownKind("Refusal")));
     refused(b"GET / HTTP/1.1\r\n\r\n", "is not from a node of Esker");
     refused(&sealed(vec![0xff; 20]), "a message is malformed");
@@ -195,7 +195,8 @@ fn the_texts_of_a_member_are_limited() {
 fn members_and_keyspaces_must_be_sorted_and_distinct() {
     let mut states = (0..).map(cluster_state);
     let mut state = states.find(|state| state.members.len() > 1 && state.keyspaces.len() > 1).unwrap();
-    let sent = |state: &crate::state::ClusterState| encoded(&from_nobody(Message::State(state.clone())));
+    let sent =
+        |state: &crate::state::ClusterState| encoded(&from_nobody(Message::State(Box::new(state.clone()))));
     state.keyspaces.swap(0, 1);
     refused(&sent(&state), "the keyspaces of a cluster are not in order");
     state.members[1] = state.members[0].clone();

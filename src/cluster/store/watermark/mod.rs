@@ -18,7 +18,7 @@
 
 mod fold;
 mod gained;
-mod growth;
+mod lone_writes;
 mod settlement;
 mod trust;
 
@@ -26,7 +26,7 @@ pub use fold::PREV_FOLD_NAME;
 pub(crate) use fold::PrevFold;
 pub(crate) use gained::{GAINED_KEY, Gained};
 pub use gained::{KeyspaceLeaves, add_leaves};
-pub use growth::Growth;
+pub use lone_writes::LoneWrites;
 pub(crate) use settlement::SETTLEMENT_KEY;
 pub use settlement::Settlement;
 
@@ -64,9 +64,9 @@ pub(crate) struct Watermark {
     period: AtomicU32,
     /// The highest value that `period` had.
     highest: AtomicU32,
-    /// The two counters of the [`Growth`].
-    promised_growth: AtomicU64,
-    verified_growth: AtomicU64,
+    /// The two counters of [`LoneWrites`].
+    promised_lone: AtomicU64,
+    verified_lone: AtomicU64,
     /// Records that can be removed once their separate values are deleted: the names of their engine
     /// keyspaces, and their storage keys.
     pub(crate) ended: Mutex<BTreeSet<(String, Vec<u8>)>>,
@@ -94,8 +94,8 @@ impl Watermark {
             newest: AtomicU64::new(0),
             period: AtomicU32::new(period),
             highest: AtomicU32::new(period),
-            promised_growth: AtomicU64::new(settlement.growth.promised),
-            verified_growth: AtomicU64::new(settlement.growth.verified),
+            promised_lone: AtomicU64::new(settlement.lone.promised),
+            verified_lone: AtomicU64::new(settlement.lone.verified),
             ended: Mutex::default(),
             gained: RwLock::default(),
             has_gained: AtomicBool::new(false),
@@ -148,19 +148,19 @@ impl Watermark {
     pub(crate) fn set(&self, settlement: Settlement) {
         self.highest.fetch_max(settlement.watermark().0, Ordering::AcqRel);
         self.period.store(settlement.watermark().0, Ordering::Release);
-        self.promised_growth.store(settlement.growth.promised, Ordering::Release);
-        self.verified_growth.store(settlement.growth.verified, Ordering::Release);
+        self.promised_lone.store(settlement.lone.promised, Ordering::Release);
+        self.verified_lone.store(settlement.lone.verified, Ordering::Release);
     }
 
-    pub(crate) fn growth(&self) -> Growth {
-        let verified = self.verified_growth.load(Ordering::Acquire);
-        Growth { promised: self.promised_growth.load(Ordering::Acquire), verified }
+    pub(crate) fn lone(&self) -> LoneWrites {
+        let verified = self.verified_lone.load(Ordering::Acquire);
+        LoneWrites { promised: self.promised_lone.load(Ordering::Acquire), verified }
     }
 
     /// The highest counter that the watermark covers; 0 if there is none.
     fn counter(&self) -> u64 {
         let settled = self.periods.watermark(Period(self.period.load(Ordering::Acquire)));
-        settled.max(self.verified_growth.load(Ordering::Acquire))
+        settled.max(self.verified_lone.load(Ordering::Acquire))
     }
 
     /// Returns the highest counter that the watermark covers for `storage_key` in the engine keyspace

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! ┌───────────┬────────────┬────────────┬───────────┬────────────────────────────────┬──────┐
-//! │ version 3 │ promised 4 │ verified 4 │ settled 4 │ growth: promised 8, verified 8 │ eras │   little-endian
+//! │ version 3 │ promised 4 │ verified 4 │ settled 4 │ lone: promised 8, verified 8   │ eras │   little-endian
 //! └───────────┴────────────┴────────────┴───────────┴────────────────────────────────┴──────┘
 //! ```
-//! Only a store that has had a shift has [eras](Ends::encode). Versions 1 and 2 lack the growth.
+//! Only a store that has had a shift has [eras](Ends::encode). Versions 1 and 2 lack the [`LoneWrites`].
 
-use super::Growth;
+use super::LoneWrites;
 use crate::bytes::Reader;
 use crate::causality::{Ends, Period, Periods};
 use crate::store::engine::load;
@@ -29,7 +29,7 @@ pub struct Settlement {
     /// Every replica has verified this period.
     pub settled: Period,
     /// The same for the writes from before the cluster grew. Only the store changes it.
-    pub growth: Growth,
+    pub lone: LoneWrites,
 }
 
 impl Settlement {
@@ -38,8 +38,8 @@ impl Settlement {
         for Period(number) in [self.promised, self.verified, self.settled] {
             out.extend_from_slice(&number.to_le_bytes());
         }
-        out.extend_from_slice(&self.growth.promised.to_le_bytes());
-        out.extend_from_slice(&self.growth.verified.to_le_bytes());
+        out.extend_from_slice(&self.lone.promised.to_le_bytes());
+        out.extend_from_slice(&self.lone.verified.to_le_bytes());
         out.extend(ends.encode());
         out
     }
@@ -51,28 +51,28 @@ impl Settlement {
             let mut reader = Reader::new(rest);
             let mut period = || reader.u32().map(Period);
             let (promised, verified, settled) = (period()?, period()?, period()?);
-            let growth = match *version {
-                VERSION => Growth { promised: reader.u64()?, verified: reader.u64()? },
-                _ => Growth::default(),
+            let lone = match *version {
+                VERSION => LoneWrites { promised: reader.u64()?, verified: reader.u64()? },
+                _ => LoneWrites::default(),
             };
-            Some((Settlement { promised, verified, settled, growth }, Ends::decode(periods, &mut reader)?))
+            Some((Settlement { promised, verified, settled, lone }, Ends::decode(periods, &mut reader)?))
         };
         Ok(load(node, SETTLEMENT_KEY, decode)?.unwrap_or((Settlement::default(), Ends::new(periods))))
     }
 
-    /// Merges two settlements by taking the later one of each period. Keeps its own growth.
+    /// Merges two settlements by taking the later one of each period. Keeps its own lone writes.
     pub(crate) fn join(self, other: Settlement) -> Settlement {
         Settlement {
             promised: self.promised.max(other.promised),
             verified: self.verified.max(other.verified),
             settled: self.settled.max(other.settled),
-            growth: self.growth,
+            lone: self.lone,
         }
     }
 
     /// The settlement of a store that has lost data.
     pub(crate) fn withdrawn(self) -> Settlement {
-        Settlement { verified: Period::default(), growth: Growth { verified: 0, ..self.growth }, ..self }
+        Settlement { verified: Period::default(), lone: LoneWrites { verified: 0, ..self.lone }, ..self }
     }
 
     /// The period whose beginning is the store's watermark.
@@ -82,6 +82,6 @@ impl Settlement {
 
     /// Returns the lower bound for counters: every new write must have a higher counter.
     pub(crate) fn counter_floor(self, periods: Periods) -> u64 {
-        periods.watermark(self.promised.max(self.settled)).max(self.growth.promised)
+        periods.watermark(self.promised.max(self.settled)).max(self.lone.promised)
     }
 }

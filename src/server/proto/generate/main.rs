@@ -19,6 +19,18 @@ const SPECIFICATIONS: &[(&str, &str, &str, bool)] = &[
     ("etcd.proto", "benches/cluster/load/proto", "etcdserverpb", false),
 ];
 
+/// Large fields of rare messages. Unboxed, they would set the size of every message, which is moved often.
+const BOXED: &[&str] = &[
+    ".esker.messages.Envelope.message.gossip",
+    ".esker.messages.Envelope.message.join",
+    ".esker.messages.Joined.result.done",
+    ".esker.messages.Envelope.message.state",
+    ".esker.messages.Envelope.message.state_refused",
+    ".esker.messages.Forward.request",
+    ".esker.messages.Claim.state",
+    ".esker.messages.ClaimAnswer.state",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     let check = match std::env::args().nth(1).as_deref() {
         None => false,
@@ -45,7 +57,8 @@ fn generate(folder: &Path, specification: &str, package: &str, server: bool) -> 
     std::fs::create_dir_all(&out)?;
     let files = protox::compile([specification], [folder])?;
     // With `bytes`, keys, values and frames stay parts of what was received.
-    tonic_prost_build::configure().bytes(".").build_server(server).out_dir(&out).compile_fds(files)?;
+    let builder = tonic_prost_build::configure().bytes(".").build_server(server).out_dir(&out);
+    BOXED.iter().fold(builder, |builder, field| builder.boxed(field)).compile_fds(files)?;
     let code = std::fs::read_to_string(out.join(format!("{package}.rs")))?;
     Ok(format!("// Generated from {specification}; see src/server/proto/generate.\n{code}"))
 }

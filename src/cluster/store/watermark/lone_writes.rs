@@ -1,4 +1,4 @@
-//! [`Growth`]: the watermark that a cluster has from the moment when its only member took a second one.
+//! [`LoneWrites`]: the writes that a cluster has from when it had one member. They count as settled.
 //!
 //! A single node deletes without tombstones. So if an older copy of its directory returns, only a watermark
 //! can tell the deleted values from those that the others lack. No period need settle for that: the single
@@ -6,7 +6,7 @@
 
 /// What a store knows of the writes from before its cluster grew. Both fields are counters of writes, or 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Growth {
+pub struct LoneWrites {
     /// The last counter of the single node. The store creates only writes with higher ones.
     pub promised: u64,
     /// The store has every write up to this counter that was neither replaced nor deleted. It forgets that if
@@ -14,10 +14,13 @@ pub struct Growth {
     pub verified: u64,
 }
 
-impl Growth {
+impl LoneWrites {
     /// What a store may claim after it has copied some keys from a store with `self`, and the others from one
     /// with `other`.
-    pub(crate) fn shared_with(self, other: Growth) -> Growth {
-        Growth { promised: self.promised.max(other.promised), verified: self.verified.min(other.verified) }
+    pub(crate) fn shared_with(self, other: LoneWrites) -> LoneWrites {
+        LoneWrites {
+            promised: self.promised.max(other.promised),
+            verified: self.verified.min(other.verified),
+        }
     }
 }
