@@ -10,7 +10,8 @@ use crate::linearizable;
 use crate::plan::{Focus, Plan};
 use crate::random::Random;
 use crate::schedule::PATIENCE;
-use crate::silent_damage::{KEYS, filled, store, write};
+use crate::silent_damage::{self, KEYS, filled, store, write};
+use crate::trace::TraceMode;
 use crate::workload::KEYSPACE;
 use crate::world::{ScheduledEvent, World};
 use esker::Durability;
@@ -269,8 +270,21 @@ fn values(world: &World) -> Vec<usize> {
 
 #[test]
 fn a_copy_brings_back_nothing_that_the_single_node_has_deleted() {
-    for seed in 0..12 {
-        let mut world = filled(seed, 1, 3, 3);
+    let modes = [ConflictMode::Causal, ConflictMode::LastWriteWins, ConflictMode::Linearizable];
+    for (seed, mode) in (0..18).map(|seed| (seed, modes[seed as usize / 6])) {
+        let mut world = World::new(Plan { mode, ..silent_damage::plan(seed, 1, 3, 3) }, TraceMode::Nothing);
+        assert!(world.form());
+        let has_value = |world: &World, index: usize| {
+            store(world, 0).get(KEYSPACE, &world.clients.keys()[index], 0).unwrap().is_some()
+        };
+        for index in 0..KEYS {
+            assert!((0..10).any(|_| write(&mut world, index) || has_value(&world, index)), "seed {seed}");
+        }
+        if seed % 4 == 1 {
+            world.crash(0, Loss::Process);
+            world.start(0);
+            world.run_until(world.now + SECOND, |_| false);
+        }
         assert!(world.copy_directory(0));
         for key in &world.clients.keys()[KEYS / 2..] {
             // A server deletes like this while it is alone.

@@ -2,13 +2,14 @@
 
 use super::damage::{Mended, gaps_among, heal};
 use super::failure::{self, StoreFailure};
-use super::identity::left;
+use super::identity::{Identity, left};
 use super::keyspace::KeyspaceId;
 use super::layout::leaf_of;
 use super::operation::{
     CopiedLeaves, CopiedRecords, Copy, Executed, HintKey, Page, StoreOperation, StoreOutcome,
 };
 use super::store::Store;
+use super::watermark::LoneWrites;
 use crate::consensus::Ballot;
 use esker::Commit;
 
@@ -108,10 +109,7 @@ impl Store {
                 StoreOutcome::Tidied { next: placement.remove_leaves(keyspace, &leaves, &from)? }
             }
             StoreOperation::Vote { keyspace, vote } => return self.acceptor.vote(keyspace, vote),
-            StoreOperation::PromiseAll(ballot) => {
-                let written = Ballot(progress.watermark.newest_counter());
-                StoreOutcome::Promised(self.acceptor.promise_all(ballot)?.max(written))
-            }
+            StoreOperation::PromiseAll(ballot) => StoreOutcome::Promised(self.promise_all(ballot)?),
             StoreOperation::KeepMarker { target, keyspace, key, wall_millis } => {
                 hints.keep_marker(&HintKey { target, keyspace, key }, wall_millis)?
             }
@@ -127,10 +125,30 @@ impl Store {
                 let (number, commit) = self.marks.keep(marks, self.identity().base)?;
                 return Ok((StoreOutcome::Mark(number), Some(commit)));
             }
-            StoreOperation::Inherit(lone) => progress.inherit(lone, hints)?,
-            StoreOperation::Adopt(identity) => progress.adopt(identity).map(done)?,
+            StoreOperation::Inherit(lone) => progress.outcome(progress.raise_lone(lone)?, hints),
+            StoreOperation::Adopt(identity) => self.adopt(identity).map(done)?,
         };
         Ok((outcome, None))
+    }
+
+    /// Promises `ballot` for all keys. Returns the highest ballot or counter that the store has met.
+    fn promise_all(&self, ballot: Ballot) -> Result<Ballot, StoreFailure> {
+        let written = Ballot(self.progress.watermark.newest_counter());
+        Ok(self.acceptor.promise_all(ballot)?.max(written))
+    }
+
+    /// Replaces the identity. If the store was the only member and now has others, all its writes so far
+    /// become [`LoneWrites`]. An older copy of such a store is not ready by then.
+    fn adopt(&self, identity: Identity) -> Result<(), StoreFailure> {
+        let before = self.identity();
+        let stays_whole = before.ready && identity.ready && before.cluster == identity.cluster;
+        if before.alone && !identity.alone && stays_whole {
+            let Ballot(highest) = self.promise_all(Ballot::default())?;
+            // The newest counter is known only to the millisecond.
+            let last = self.records.author.last_dot().map_or(highest, |dot| dot.counter.max(highest));
+            self.progress.raise_lone(LoneWrites { promised: last, verified: last })?;
+        }
+        self.progress.adopt(identity)
     }
 
     /// Names the gaps of a page of the leaves `asked`, which begins at the storage key `from`.

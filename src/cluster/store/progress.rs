@@ -65,7 +65,7 @@ impl Progress {
         Ok(self.outcome(settlement, hints))
     }
 
-    fn outcome(&self, settlement: Settlement, hints: &Hints) -> StoreOutcome {
+    pub(crate) fn outcome(&self, settlement: Settlement, hints: &Hints) -> StoreOutcome {
         let hinted = hints.waiting().into_keys().collect();
         StoreOutcome::Settled { settlement, periods: self.watermark.periods(), hinted }
     }
@@ -76,45 +76,29 @@ impl Progress {
     }
 
     /// Replaces the identity of the store. Withdraws the watermark first if the identity says that the store
-    /// is empty. If it says that the store is no longer alone, all writes so far are [`LoneWrites`].
+    /// is empty.
     pub(crate) fn adopt(&self, identity: Identity) -> Result<()> {
         // The lock keeps a verification from being stored in between.
         let mut stored = locked(&self.settlement);
-        let (author, before) = (&self.records.author, self.records.author.identity());
         if identity.empty && *stored != stored.withdrawn() {
             // The store may lack old writes that nothing replaced, so its watermark does not hold.
             self.withdraw(&mut stored)?;
         }
-        let stays_whole = before.ready && identity.ready && before.cluster == identity.cluster;
-        if before.alone
-            && !identity.alone
-            && stays_whole
-            && let Some(last) = author.last_dot()
-        {
-            self.keep_lone(&mut stored, LoneWrites { promised: last.counter, verified: last.counter })?;
-        }
-        author.adopt(identity)
+        self.records.author.adopt(identity)
     }
 
-    /// Takes over the [`LoneWrites`] of the stores whose data this one has copied. That is durable when this
-    /// returns.
-    pub(crate) fn inherit(&self, mut lone: LoneWrites, hints: &Hints) -> Result<StoreOutcome> {
+    /// Raises the store's [`LoneWrites`]. That is durable when this returns.
+    pub(crate) fn raise_lone(&self, new: LoneWrites) -> Result<Settlement> {
         let mut stored = locked(&self.settlement);
-        if self.lost_since.load(Ordering::Acquire) > 0 {
-            lone.verified = 0;
+        let mut settlement = *stored;
+        settlement.lone.promised = settlement.lone.promised.max(new.promised);
+        if self.lost_since.load(Ordering::Acquire) == 0 {
+            settlement.lone.verified = settlement.lone.verified.max(new.verified);
         }
-        self.keep_lone(&mut stored, lone)?;
-        Ok(self.outcome(*stored, hints))
-    }
-
-    fn keep_lone(&self, stored: &mut Settlement, new: LoneWrites) -> Result<()> {
-        let old = stored.lone;
-        let lone =
-            LoneWrites { promised: old.promised.max(new.promised), verified: old.verified.max(new.verified) };
-        if lone == old {
-            return Ok(());
+        if settlement != *stored {
+            self.keep(&mut stored, settlement)?;
         }
-        self.keep(stored, Settlement { lone, ..*stored })
+        Ok(settlement)
     }
 
     fn withdraw(&self, stored: &mut Settlement) -> Result<()> {

@@ -7,7 +7,7 @@
 /// What a store knows of the writes from before its cluster grew. Both fields are counters of writes, or 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LoneWrites {
-    /// The last counter of the single node. The store creates only writes with higher ones.
+    /// The highest counter of the single node. The store creates only writes with higher ones.
     pub promised: u64,
     /// The store has every write up to this counter that was neither replaced nor deleted. It forgets that if
     /// it loses data.
