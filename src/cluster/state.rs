@@ -364,12 +364,12 @@ impl ClusterState {
     /// That happens if its directory is a copy from before a change of the ring.
     pub(crate) fn has_missed_gains(&self, before: &ClusterState, node: NodeId) -> bool {
         let is_same = self.ring == before.ring && self.keyspaces == before.keyspaces;
-        if is_same || self.members.len() == 1 || before.joining() == Some(node) {
+        if is_same || self.members.len() == 1 {
             return false;
         }
         let has = |row: &[NodeId]| row.contains(&node);
         let lacked: BTreeSet<_> = (before.placements())
-            .filter(|placed| !has(&placed.previous) && !has(&placed.next))
+            .filter(|placed| !has(&placed.previous) && !before.gains(node, placed))
             .map(|placed| (placed.keyspace, placed.partition.0))
             .collect_tree();
         let is_copying = self.is_copying();

@@ -39,6 +39,8 @@ pub struct PeriodReport {
     pub verified: Period,
     /// All members have verified this period.
     pub settled: Period,
+    /// The highest counter of the [writes from before the cluster grew](crate::store::LoneWrites), or 0.
+    pub lone: u64,
 }
 
 /// Limits how far an expiry time is rounded up: to the next period, or by up to 1/`LIFETIME_SHARE` of the

@@ -193,4 +193,14 @@ mod tests {
             !copying.has_missed_gains(&before, NodeId(2)) && !after.has_missed_gains(&copying, NodeId(2))
         );
     }
+
+    #[test]
+    fn a_state_from_during_a_join_has_missed_only_later_gains() {
+        let joining_all = ClusterState { ring: state(2).ring, ..state(3) };
+        assert!(!state(3).has_missed_gains(&joining_all, NodeId(3)));
+        let joining = ClusterState { ring: state(3).ring, other_ring: state(4).ring, ..state(4) };
+        assert!(!state(4).has_missed_gains(&joining, NodeId(4)));
+        let (copying, _) = Step::Begin(NodeId(3)).apply(state(4), &nodes([])).unwrap();
+        assert!(mended(copying).has_missed_gains(&joining, NodeId(4)));
+    }
 }

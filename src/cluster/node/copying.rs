@@ -81,7 +81,10 @@ impl Copying {
         {
             let what = format!("the rebuild is done, {} records were pulled", rebuild.records());
             out.notice(Notice::Info(what));
-            settling.inherit(rebuild.lone(joins), out);
+            // Only a join is sure to have read each of its keys from some store.
+            if let Some(lone) = rebuild.lone().filter(|_| joins) {
+                settling.inherit(lone, out);
+            }
             self.rebuild = None;
         }
         self.rebuild.is_none()

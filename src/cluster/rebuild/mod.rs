@@ -53,7 +53,7 @@ use crate::id::{Address, NodeId};
 use crate::message::QuestionId;
 use crate::outbox::Outbox;
 use crate::state::ClusterState;
-use crate::store::{COPIED_RECORDS, KeyspaceId, KeyspaceLeaves, LEAVES, LoneWrites, MAX_COPIED_RECORDS};
+use crate::store::{COPIED_RECORDS, KeyspaceId, KeyspaceLeaves, LEAVES, MAX_COPIED_RECORDS};
 use crate::tree::CollectTree;
 use crate::window::Window;
 use damage::Damage;
@@ -156,8 +156,8 @@ pub(crate) struct Rebuild {
     /// Since when it has waited only for members that cannot be reached.
     absent_since: Option<Duration>,
     damage: Damage,
-    /// What all pages so far have said of the writes from before the cluster grew.
-    lone: Option<LoneWrites>,
+    /// The lowest [`Page::lone`](crate::store::Page::lone) so far.
+    lone: Option<u64>,
 }
 
 impl Rebuild {
@@ -244,11 +244,9 @@ impl Rebuild {
         self.obstacle.as_ref().or(self.damage.obstacle.as_ref())
     }
 
-    /// What the store may claim once the rebuild is done. Only a join is sure to have read each of its keys
-    /// from some store, and only if no loss was accepted.
-    pub(crate) fn lone(&self, joins: bool) -> LoneWrites {
-        let lone = self.lone.unwrap_or_default();
-        if joins && !self.accepted { lone } else { LoneWrites { verified: 0, ..lone } }
+    /// The counter up to which a finished join has copied all [lone writes](crate::store::LoneWrites).
+    pub(crate) fn lone(&self) -> Option<u64> {
+        self.lone.filter(|lone| *lone > 0 && !self.accepted)
     }
 
     /// The number of records stored so far.

@@ -81,7 +81,7 @@ impl Rebuild {
         let Some(&keyspace) = self.keyspaces.get(source.keyspace) else { return };
         self.damage.note(node, source, keyspace, &page);
         let Page { mut records, next, lone, .. } = page;
-        self.lone = Some(self.lone.map_or(lone, |so_far| so_far.shared_with(lone)));
+        self.lone = Some(self.lone.map_or(lone, |so_far| so_far.min(lone)));
         match next {
             Some(next) => source.from = next,
             None => source.is_at_end = true,

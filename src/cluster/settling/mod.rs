@@ -27,7 +27,7 @@ use crate::consensus::Ballot;
 use crate::event::{Moment, Ticket};
 use crate::id::NodeId;
 use crate::outbox::Outbox;
-use crate::store::{LoneWrites, Settlement, StoreOperation, StoreOutcome};
+use crate::store::{Settlement, StoreOperation, StoreOutcome};
 use std::time::Duration;
 
 /// The shortest time between two operations on the store. Each one waits for the disk.
@@ -59,8 +59,8 @@ impl Settling {
 
     /// The progress that this node reports in its gossip.
     pub(crate) fn report(&self) -> PeriodReport {
-        let Settlement { verified, settled, .. } = self.stored;
-        PeriodReport { prepared: self.prepared, verified, settled }
+        let Settlement { verified, settled, lone, .. } = self.stored;
+        PeriodReport { prepared: self.prepared, verified, settled, lone: lone.promised }
     }
 
     /// The last settled period that the store knows, and the highest counter that a replica's watermark may
@@ -71,20 +71,18 @@ impl Settling {
         (settled, watermark.max(self.stored.lone.promised))
     }
 
-    /// Tells the store what the sources of a finished rebuild know of the lone writes.
-    pub(crate) fn inherit(&mut self, lone: LoneWrites, out: &mut Outbox<'_>) {
-        if lone != LoneWrites::default() {
-            self.ask(StoreOperation::Inherit(lone), out);
-        }
+    /// Tells the store that it has copied all lone writes up to the counter `lone`.
+    pub(crate) fn inherit(&mut self, lone: u64, out: &mut Outbox<'_>) {
+        self.ask(StoreOperation::Inherit(lone), out);
     }
 
     /// Returns whether this store has promised or settled every period that another member reports as
     /// settled. If not, the store could create a write from before a settled period, and other replicas would
-    /// drop that write.
+    /// drop that write. The same holds for the lone writes.
     pub(crate) fn knows_settled(&self, view: &ClusterView) -> bool {
-        let Settlement { promised, settled, .. } = self.stored;
+        let Settlement { promised, settled, lone, .. } = self.stored;
         let mut others = view.members.values().filter_map(|member| member.periods);
-        others.all(|other| other.settled <= promised.max(settled))
+        others.all(|other| other.settled <= promised.max(settled) && other.lone <= lone.promised)
     }
 
     /// Forgets what was verified, because the store lacks data.
@@ -142,6 +140,7 @@ impl Settling {
         let reports = || view.reports().filter_map(|(_, report)| report);
         let mut next = self.stored;
         next.settled = reports().map(|other| other.settled).fold(next.settled, Period::max);
+        next.lone.promised = reports().map(|other| other.lone).fold(next.lone.promised, u64::max);
         // Promise and verify only if every member has sent a report.
         if reports().count() == view.others().count() {
             let reached = reached_millis.saturating_add(self.shift.millis(periods));

@@ -125,7 +125,9 @@ impl Store {
                 let (number, commit) = self.marks.keep(marks, self.identity().base)?;
                 return Ok((StoreOutcome::Mark(number), Some(commit)));
             }
-            StoreOperation::Inherit(lone) => progress.outcome(progress.raise_lone(lone)?, hints),
+            StoreOperation::Inherit(lone) => {
+                progress.outcome(progress.raise_lone(LoneWrites { promised: lone, verified: lone })?, hints)
+            }
             StoreOperation::Adopt(identity) => self.adopt(identity).map(done)?,
         };
         Ok((outcome, None))
@@ -146,7 +148,9 @@ impl Store {
             let Ballot(highest) = self.promise_all(Ballot::default())?;
             // The newest counter is known only to the millisecond.
             let last = self.records.author.last_dot().map_or(highest, |dot| dot.counter.max(highest));
-            self.progress.raise_lone(LoneWrites { promised: last, verified: last })?;
+            // A hint may hold the only copy of a write, which is not among the records yet.
+            let verified = if self.hints.waiting().is_empty() { last } else { 0 };
+            self.progress.raise_lone(LoneWrites { promised: last, verified })?;
         }
         self.progress.adopt(identity)
     }

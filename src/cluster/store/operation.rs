@@ -372,9 +372,9 @@ pub enum StoreOperation {
     /// Stores how far the time of writes is ahead of the time of day. The outcome is [`StoreOutcome::Done`],
     /// once it is durable.
     KeepShift(crate::causality::Shift),
-    /// Takes over what the sources of a finished copy know of the writes from before the cluster grew. The
-    /// outcome is [`StoreOutcome::Settled`], once it is durable.
-    Inherit(super::LoneWrites),
+    /// Records that the store has copied all [`LoneWrites`](super::LoneWrites) up to this counter. The outcome
+    /// is [`StoreOutcome::Settled`], once that is durable.
+    Inherit(u64),
     /// Replaces the identity of the store. The outcome is [`StoreOutcome::Done`], once it is durable.
     Adopt(super::Identity),
 }
@@ -459,8 +459,8 @@ pub struct Page {
     pub gap_leaves: Vec<u16>,
     /// The storage key at which the next page begins; `None` at the end.
     pub next: Option<Vec<u8>>,
-    /// What the store knew of the writes from before the cluster grew.
-    pub lone: super::LoneWrites,
+    /// The store's [`LoneWrites::verified`](super::LoneWrites::verified).
+    pub lone: u64,
 }
 
 impl Page {

@@ -278,7 +278,7 @@ impl Store {
     ) -> Result<Page, StoreFailure> {
         let (replicated, snapshot) = (self.records.keyspaces.get(keyspace)?, self.db().snapshot());
         let page = pages::read(&replicated, &snapshot, leaves, from, (records, bytes), bodies)?;
-        Ok(Page { lone: self.progress.watermark.lone(), ..page })
+        Ok(Page { lone: self.progress.watermark.verified_lone(), ..page })
     }
 
     /// The number of keys that have a value in this store, and how many of them expire. Keys that only other

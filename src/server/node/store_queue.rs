@@ -177,9 +177,9 @@ impl StoreQueue {
                 let disturbs_page = || self.ranges > 0 && *settlement != self.shared.store.settlement();
                 self.is_put_off(job) || (self.slots.is_empty() && !disturbs_page())
             }
-            KeepClusterState { .. } | Inherit(_) => is_alone && self.ranges == 0,
+            KeepClusterState { .. } | Adopt(_) | Inherit(_) => is_alone && self.ranges == 0,
             PromiseAll(ballot) => *ballot == Ballot::default() || is_alone,
-            Adopt(_) | KeepLeft | Clear { .. } => is_alone,
+            KeepLeft | Clear { .. } => is_alone,
             Digests { .. } => true,
             Known { .. } => self.slots.is_empty(),
             _ => {

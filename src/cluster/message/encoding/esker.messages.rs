@@ -436,16 +436,9 @@ pub struct Page {
     pub next: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(uint32, repeated, tag = "5")]
     pub gap_leaves: ::prost::alloc::vec::Vec<u32>,
-    #[prost(message, optional, tag = "6")]
-    pub lone: ::core::option::Option<LoneWrites>,
-}
-/// Counters of writes. `store/watermark/lone_writes.rs` explains them.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoneWrites {
-    #[prost(fixed64, tag = "1")]
-    pub promised: u64,
-    #[prost(fixed64, tag = "2")]
-    pub verified: u64,
+    /// The sender has all writes up to this counter from before the cluster grew.
+    #[prost(fixed64, tag = "6")]
+    pub lone: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Compare {
@@ -1230,6 +1223,9 @@ pub struct PeriodReport {
     pub verified: u32,
     #[prost(uint32, tag = "3")]
     pub settled: u32,
+    /// The highest counter from before the cluster grew. `store/watermark/lone_writes.rs` explains it.
+    #[prost(fixed64, tag = "4")]
+    pub lone: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyProgress {

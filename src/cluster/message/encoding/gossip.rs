@@ -35,7 +35,7 @@ message!(Note, proto::Note, {
     delays_clients, vote_millis, announced, steps, room_bytes
 });
 enumeration!(Vote, proto::Voter, [Lost, Promised, Follows]);
-message!(PeriodReport, proto::PeriodReport, { prepared, verified, settled });
+message!(PeriodReport, proto::PeriodReport, { prepared, verified, settled, lone });
 message!(CopyProgress, proto::CopyProgress, { per_mille, seconds_left });
 
 message!(ClockNote, proto::ClockNote, { shift, floor_millis, monotonic_millis, agreed_millis, echo });

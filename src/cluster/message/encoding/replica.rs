@@ -7,8 +7,8 @@ use super::proto::{self, store_failure, vote};
 use crate::causality::SiblingSet;
 use crate::message::{EarlyPromise, Refusal};
 use crate::store::{
-    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, LoneWrites, Page, Parts, Proposed,
-    Record, StoreFailure, Vote,
+    Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, Page, Parts, Proposed, Record,
+    StoreFailure, Vote,
 };
 use esker::Durability;
 use prost::Message;
@@ -17,7 +17,6 @@ use std::ops::Range;
 
 message!(Record, proto::Record, { key, set });
 message!(Page, proto::Page, { records, unreadable, gap, gap_leaves, next, lone });
-message!(LoneWrites, proto::LoneWrites, { promised, verified });
 message!(CopiedLeaves, proto::CopiedLeaves, { leaves, digest });
 message!(Range<u32>, proto::LeafRange, { start, end });
 message!(KeyList, proto::KeyList, { keys, next });

@@ -21,7 +21,7 @@ use crate::ring::{Ring, RingMember, Token};
 use crate::state::{ClusterState, FormerMembers, MemberRecord, Resize};
 use crate::store::{
     Change, CopiedLeaves, DigestRange, GapList, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId,
-    LAST_DEPTH, LoneWrites, Page, Proposed, Record, StoreFailure, Vote,
+    LAST_DEPTH, Page, Proposed, Record, StoreFailure, Vote,
 };
 use esker::{Durability, Slice};
 use std::sync::Arc;
@@ -403,7 +403,7 @@ impl Maker {
             gap: self.yes(),
             gap_leaves: self.leaves(),
             next: self.option(|maker| maker.bytes(30)),
-            lone: LoneWrites { promised: self.number(), verified: self.number() },
+            lone: self.number(),
         }
     }
 
@@ -529,6 +529,7 @@ impl Maker {
                 prepared: self.period(),
                 verified: self.period(),
                 settled: self.period(),
+                lone: self.number(),
             },
             leaves: self.yes(),
             drained: self.yes(),

@@ -178,3 +178,42 @@ fn a_repaired_store_makes_no_claims() {
     assert_eq!((settlement.verified, settlement.promised), (Period(0), after_now()));
     assert!(join(&store, "lost", &old), "the repair may have lost it");
 }
+
+/// Tells a store that was alone that its cluster has a second member.
+fn grow(store: &Store) {
+    let identity = Identity { alone: false, ..store.identity() };
+    assert!(matches!(store.execute(StoreOperation::Adopt(identity)).0, StoreOutcome::Done));
+}
+
+#[test]
+fn what_a_single_node_has_removed_does_not_return_until_it_loses_data() {
+    let env = SimEnv::new();
+    let store = open(&env, 1);
+    let old = create_version(&store, "gone", put("old"), None);
+    store.remove(CAUSAL, b"gone", Durability::Synced).unwrap();
+    grow(&store);
+    settle(&store);
+    drop(store);
+
+    let store = open(&env, 2);
+    let lone = store.page(CAUSAL, &[], 1, 0, false).unwrap().lone;
+    assert!(lone >= old.siblings()[0].dot.counter && !join(&store, "gone", &old));
+    store.renew(false).unwrap();
+    assert!(join(&store, "gone", &old));
+    assert_eq!(store.settlement().lone, LoneWrites { promised: lone, verified: 0 });
+}
+
+#[test]
+fn a_store_creates_no_counter_that_it_has_inherited() {
+    let (store, lone) = (open(&SimEnv::new(), 1), (NOW + 5000) << crate::causality::MILLIS_SHIFT);
+    store.execute(StoreOperation::Inherit(lone));
+    assert!(create_version(&store, "k", put("v"), None).siblings()[0].dot.counter > lone);
+}
+
+#[test]
+fn a_hint_on_the_last_member_can_be_delivered_after_it_has_grown() {
+    let store = open(&SimEnv::new(), 1);
+    let only_copy = set_of(try_mint(&store, CAUSAL, "k", put("v"), None, Copy::For(TARGET)).0);
+    grow(&store);
+    assert!(join(&store, "k", &only_copy));
+}

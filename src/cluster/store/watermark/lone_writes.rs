@@ -13,14 +13,3 @@ pub struct LoneWrites {
     /// it loses data.
     pub verified: u64,
 }
-
-impl LoneWrites {
-    /// What a store may claim after it has copied some keys from a store with `self`, and the others from one
-    /// with `other`.
-    pub(crate) fn shared_with(self, other: LoneWrites) -> LoneWrites {
-        LoneWrites {
-            promised: self.promised.max(other.promised),
-            verified: self.verified.min(other.verified),
-        }
-    }
-}

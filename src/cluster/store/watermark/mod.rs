@@ -64,8 +64,7 @@ pub(crate) struct Watermark {
     period: AtomicU32,
     /// The highest value that `period` had.
     highest: AtomicU32,
-    /// The two counters of [`LoneWrites`].
-    promised_lone: AtomicU64,
+    /// See [`LoneWrites::verified`].
     verified_lone: AtomicU64,
     /// Records that can be removed once their separate values are deleted: the names of their engine
     /// keyspaces, and their storage keys.
@@ -94,7 +93,6 @@ impl Watermark {
             newest: AtomicU64::new(0),
             period: AtomicU32::new(period),
             highest: AtomicU32::new(period),
-            promised_lone: AtomicU64::new(settlement.lone.promised),
             verified_lone: AtomicU64::new(settlement.lone.verified),
             ended: Mutex::default(),
             gained: RwLock::default(),
@@ -148,19 +146,17 @@ impl Watermark {
     pub(crate) fn set(&self, settlement: Settlement) {
         self.highest.fetch_max(settlement.watermark().0, Ordering::AcqRel);
         self.period.store(settlement.watermark().0, Ordering::Release);
-        self.promised_lone.store(settlement.lone.promised, Ordering::Release);
         self.verified_lone.store(settlement.lone.verified, Ordering::Release);
     }
 
-    pub(crate) fn lone(&self) -> LoneWrites {
-        let verified = self.verified_lone.load(Ordering::Acquire);
-        LoneWrites { promised: self.promised_lone.load(Ordering::Acquire), verified }
+    pub(crate) fn verified_lone(&self) -> u64 {
+        self.verified_lone.load(Ordering::Acquire)
     }
 
     /// The highest counter that the watermark covers; 0 if there is none.
     fn counter(&self) -> u64 {
         let settled = self.periods.watermark(Period(self.period.load(Ordering::Acquire)));
-        settled.max(self.verified_lone.load(Ordering::Acquire))
+        settled.max(self.verified_lone())
     }
 
     /// Returns the highest counter that the watermark covers for `storage_key` in the engine keyspace

@@ -28,7 +28,7 @@ pub struct Settlement {
     pub verified: Period,
     /// Every replica has verified this period.
     pub settled: Period,
-    /// The same for the writes from before the cluster grew. Only the store changes it.
+    /// The same for the writes from before the cluster grew.
     pub lone: LoneWrites,
 }
 
@@ -60,13 +60,14 @@ impl Settlement {
         Ok(load(node, SETTLEMENT_KEY, decode)?.unwrap_or((Settlement::default(), Ends::new(periods))))
     }
 
-    /// Merges two settlements by taking the later one of each period. Keeps its own lone writes.
+    /// Merges two settlements by taking the later value of each field. Which lone writes a store has
+    /// verified is not merged, because `other` may be from before a loss.
     pub(crate) fn join(self, other: Settlement) -> Settlement {
         Settlement {
             promised: self.promised.max(other.promised),
             verified: self.verified.max(other.verified),
             settled: self.settled.max(other.settled),
-            lone: self.lone,
+            lone: LoneWrites { promised: self.lone.promised.max(other.lone.promised), ..self.lone },
         }
     }
 
