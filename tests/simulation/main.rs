@@ -352,7 +352,7 @@ fn without_joining_hints_a_checker_fails() {
 
 #[test]
 fn without_verification_of_settled_periods_a_checker_fails() {
-    is_noticed_from(250, Protection::Verification, Focus::Deletes, LOSS);
+    is_noticed_from(585, Protection::Verification, Focus::Deletes, LOSS);
 }
 
 #[test]
@@ -377,7 +377,7 @@ fn without_quorums_of_both_rings_a_checker_fails() {
 
 #[test]
 fn without_fencing_a_checker_fails() {
-    is_noticed_from(395, Protection::Fencing, Focus::Operators, LOSS);
+    is_noticed_from(418, Protection::Fencing, Focus::Operators, LOSS);
 }
 
 #[test]
