@@ -28,6 +28,11 @@ pub use tasks::block_on;
 #[doc = include_str!("../../README.md")]
 pub struct Readme;
 
+/// Makes what the user docs of 0.1.4 show a test.
+#[cfg(doctest)]
+#[doc = include_str!("../promise/library.md")]
+pub mod promise {}
+
 /// Makes the examples in `docs/library` tests.
 #[cfg(doctest)]
 pub mod manual {

@@ -23,6 +23,7 @@ mod pairs;
 #[path = "../cluster/ports.rs"]
 mod ports;
 mod process;
+mod promise;
 #[cfg(unix)]
 mod protection;
 mod trouble;
