@@ -8,8 +8,9 @@
 //! It needs Linux, GNU `dd`, and a `TMPDIR` on a disk. A wait is a voluntary context switch of the reading
 //! thread. Filters and indexes are read beforehand.
 
+use esker::Db;
+use esker::options::TableIo;
 use esker::random::Random;
-use esker::{Db, TableIo};
 use esker_benches::{ordered_key, value};
 use std::path::Path;
 use std::process::Command;

@@ -2,7 +2,8 @@
 //! mapped blocks, in cached blocks, or in blocks that each lookup decodes.
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use esker::{Compression, ReadOptions};
+use esker::options::Compression;
+use esker::{ReadOptions, Readable};
 use esker_benches::{empty, filled, ordered_key, scattered_key, shuffled, value};
 use std::hint::black_box;
 
@@ -28,12 +29,12 @@ fn get(c: &mut Criterion) {
         let (_dir, db) = filled(ENTRIES, compression, cache);
         let options = ReadOptions::new().fill_cache(cache);
         for i in 0..ENTRIES {
-            assert!(db.get_with(ordered_key(i), &options).expect("a get").is_some());
+            assert!(db.with(&options).get(ordered_key(i)).expect("a get").is_some());
         }
         let mut numbers = shuffled(ENTRIES);
         group.bench_function(name, |b| {
             b.iter(|| {
-                black_box(db.get_with(ordered_key(numbers.next().unwrap_or(0)), &options).expect("a get"))
+                black_box(db.with(&options).get(ordered_key(numbers.next().unwrap_or(0))).expect("a get"))
             });
         });
         if cache {
@@ -42,7 +43,7 @@ fn get(c: &mut Criterion) {
                 b.iter(|| {
                     let mut key = ordered_key(numbers.next().unwrap_or(0)).to_vec();
                     key.push(1);
-                    black_box(db.get_with(&key, &options).expect("a get"))
+                    black_box(db.with(&options).get(&key).expect("a get"))
                 });
             });
         }

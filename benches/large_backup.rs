@@ -7,7 +7,8 @@
 //! store, and backs it up again. A third backup runs in a child process, which is killed while it copies.
 //! Everything is removed at the end.
 
-use esker::{Backups, Db};
+use esker::Db;
+use esker::tools::Backups;
 use std::error::Error;
 use std::path::Path;
 use std::process::Command;

@@ -1,6 +1,7 @@
 //! Keys, values and stores for the benchmarks.
 
-use esker::{ByLevel, Compression, Db, KeyspaceOptions};
+use esker::options::{ByLevel, Compression};
+use esker::{Db, KeyspaceOptions};
 use tempfile::TempDir;
 
 /// The length of a value in bytes.

@@ -7,7 +7,8 @@
 //!
 //! The defaults are 100,000 tables and 5,000 edits. Each table takes 8 KiB and one sync.
 
-use esker::{Builder, ByLevel, CompactionStrategy, Compression, Db, KeyspaceOptions, TableIo};
+use esker::options::{ByLevel, CompactionStrategy, Compression, TableIo};
+use esker::{Builder, Db, KeyspaceOptions};
 use std::path::Path;
 use std::time::{Duration, Instant};
 

@@ -5,7 +5,8 @@
 //! there are 100,000 different keys. Under `valgrind --tool=callgrind` the program counts instructions, which
 //! do not depend on the load of the machine.
 
-use esker::{Durability, LocalEnv, Slice};
+use esker::env::LocalEnv;
+use esker::{Durability, Slice};
 use esker_cluster::message::encoding::{decode_shared, encode};
 use esker_cluster::request::{Level, Operation, Request, Response};
 use esker_cluster::store::{Change, Continuity, KeyspaceId, Store, StoreConfig};

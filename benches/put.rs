@@ -2,7 +2,7 @@
 //! 100 puts.
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use esker::{Durability, WriteBatch, WriteOptions};
+use esker::{Durability, Writable, WriteBatch, WriteOptions};
 use esker_benches::{empty, scattered_key, value};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -22,7 +22,8 @@ fn put(c: &mut Criterion) {
                             scope.spawn(|| {
                                 for _ in 0..puts.div_ceil(threads) {
                                     let i = next.fetch_add(1, Ordering::Relaxed);
-                                    db.put_with(scattered_key(i), value(i), WriteOptions::new(durability))
+                                    db.with(WriteOptions::new(durability))
+                                        .put(scattered_key(i), value(i))
                                         .expect("a put");
                                 }
                             });

@@ -1,7 +1,7 @@
 //! Scans of everything in both directions, by cursor and by range, and seeks followed by ten entries.
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use esker::Compression;
+use esker::options::Compression;
 use esker_benches::{filled, ordered_key, shuffled};
 use std::hint::black_box;
 

@@ -8,7 +8,7 @@
 //! comes from `/proc`.
 
 use esker::random::Random;
-use esker::{Db, Durability, ReadOptions, WriteBatch};
+use esker::{Db, Durability, ReadOptions, Readable, WriteBatch};
 use std::time::Instant;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -37,7 +37,7 @@ fn measure(pairs: usize, value_bytes: usize) -> Result<()> {
     from.compact_all()?;
     for name in ["first", "second", "third"] {
         let (to, began, before) = (open(name)?, Instant::now(), processor_seconds()?);
-        let mut scan = from.range_with(.., &ReadOptions::new().fill_cache(false));
+        let mut scan = from.with(ReadOptions::new().fill_cache(false)).range(..);
         to.ingest(|writer| scan.try_for_each(|pair| pair.and_then(|(key, value)| writer.put(key, value))))?;
         let gigabytes = (pairs * (KEY_BYTES + value_bytes)) as f64 / 1e9;
         let (rate, cost) =

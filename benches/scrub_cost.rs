@@ -9,7 +9,7 @@
 //! `fincore` of util-linux. There is one client for each core, so scrubbing finds none idle.
 
 use esker::random::Random;
-use esker::{Db, Durability, WriteOptions};
+use esker::{Db, Durability, Writable, WriteOptions};
 use esker_benches::{ordered_key, value};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -135,5 +135,5 @@ fn main() -> Result<()> {
 
     show_cost("gets of hot keys", &db, rounds, hot, &|n| db.get(ordered_key(n)).map(drop))?;
     let synced = WriteOptions::new(Durability::Synced);
-    show_cost("synced puts", &db, rounds, hot, &|n| db.put_with(ordered_key(n), value(n), synced))
+    show_cost("synced puts", &db, rounds, hot, &|n| db.with(synced).put(ordered_key(n), value(n)))
 }

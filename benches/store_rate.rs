@@ -4,7 +4,8 @@
 //! writes are buffered. The program first writes every key once (100,000 keys by default). At the end it
 //! measures reopening the store.
 
-use esker::{Durability, LocalEnv, Slice};
+use esker::env::LocalEnv;
+use esker::{Durability, Slice};
 use esker_cluster::causality::{ConflictMode, SiblingSet};
 use esker_cluster::store::{
     Change, Continuity, Copy, DigestRange, KeyspaceDefinition, KeyspaceId, LEAVES, Pair, Store, StoreConfig,

@@ -2,7 +2,8 @@
 
 use crate::Result;
 use crate::record::record;
-use esker::{ByLevel, Db, Keyspace, KeyspaceOptions};
+use esker::options::ByLevel;
+use esker::{Db, Keyspace, KeyspaceOptions};
 use std::path::Path;
 use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use crate::json::{decode, encode};
 use crate::{TypeConfig, durable};
-use esker::{Db, Keyspace, WriteBatch};
+use esker::{Db, Keyspace, Writable, WriteBatch};
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
@@ -36,7 +36,7 @@ impl LogStore {
 
     async fn write_meta<T: Serialize>(&self, key: &str, value: &T) -> io::Result<()> {
         let mut batch = WriteBatch::new();
-        self.meta.put_to(&mut batch, key, encode(value)?);
+        batch.keyspace(&self.meta).put(key, encode(value)?).map_err(io::Error::other)?;
         durable::write(&self.db, &batch).await
     }
 }
@@ -97,7 +97,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut batch = WriteBatch::new();
         for entry in entries {
             let bytes = encode(&entry)?;
-            self.log.put_to(&mut batch, entry.log_id.index.to_be_bytes(), bytes);
+            batch
+                .keyspace(&self.log)
+                .put(entry.log_id.index.to_be_bytes(), bytes)
+                .map_err(io::Error::other)?;
         }
         durable::submit(&self.db, &batch, |result| callback.io_completed(result))
     }
@@ -105,14 +108,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last_kept: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         let first = last_kept.map_or(0, |log_id| log_id.index + 1);
         let mut batch = WriteBatch::new();
-        self.log.delete_range_to(&mut batch, first.to_be_bytes()..);
+        batch.keyspace(&self.log).delete_range(first.to_be_bytes()..).map_err(io::Error::other)?;
         durable::write(&self.db, &batch).await
     }
 
     async fn purge(&mut self, log_id: LogIdOf<TypeConfig>) -> io::Result<()> {
         let mut batch = WriteBatch::new();
-        self.log.delete_range_to(&mut batch, ..=log_id.index.to_be_bytes());
-        self.meta.put_to(&mut batch, PURGED, encode(&log_id)?);
+        batch.keyspace(&self.log).delete_range(..=log_id.index.to_be_bytes()).map_err(io::Error::other)?;
+        batch.keyspace(&self.meta).put(PURGED, encode(&log_id)?).map_err(io::Error::other)?;
         durable::write(&self.db, &batch).await
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::json::{decode, encode};
 use crate::{Request, Response, TypeConfig, durable};
-use esker::{Db, Keyspace, Snapshot as Moment, WriteBatch};
+use esker::{Db, Keyspace, Readable, Snapshot as Moment, Writable, WriteBatch};
 use futures_util::{Stream, TryStreamExt};
 use openraft::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -58,15 +58,15 @@ impl StateMachine {
 
     /// Adds a snapshot to a batch. It replaces the current one.
     fn keep_snapshot(&self, batch: &mut WriteBatch, meta: &SnapshotMeta, data: &[u8]) -> io::Result<()> {
-        self.snapshots.put_to(batch, "meta", encode(meta)?);
-        self.snapshots.put_to(batch, "data", data);
+        batch.keyspace(&self.snapshots).put("meta", encode(meta)?).map_err(io::Error::other)?;
+        batch.keyspace(&self.snapshots).put("data", data).map_err(io::Error::other)?;
         Ok(())
     }
 }
 
 /// Reads a value of the state machine from a snapshot of the store.
 fn at<T: DeserializeOwned>(moment: &Moment, state: &Keyspace, key: &str) -> io::Result<Option<T>> {
-    let found = moment.get_in(state, key).map_err(io::Error::other)?;
+    let found = moment.keyspace(state).get(key).map_err(io::Error::other)?;
     found.map(|bytes| decode(&bytes)).transpose()
 }
 
@@ -78,7 +78,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let last_log_id: Option<LogIdOf<TypeConfig>> = at(moment, &machine.state, APPLIED)?;
         let last_membership: Membership = at(moment, &machine.state, MEMBERSHIP)?.unwrap_or_default();
         let mut data = BTreeMap::new();
-        for pair in moment.range_in(&machine.state, DATA.."d0") {
+        for pair in moment.keyspace(&machine.state).range(DATA.."d0") {
             let (key, value) = pair.map_err(io::Error::other)?;
             data.insert(text(&key[DATA.len()..]), text(&value));
         }
@@ -124,17 +124,26 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                         None => self.get(&key).map_err(io::Error::other)?,
                     };
                     match &value {
-                        Some(value) => self.state.put_to(&mut batch, format!("{DATA}{key}"), value),
-                        None => self.state.delete_to(&mut batch, format!("{DATA}{key}")),
-                    };
+                        Some(value) => batch
+                            .keyspace(&self.state)
+                            .put(format!("{DATA}{key}"), value)
+                            .map_err(io::Error::other)?,
+                        None => batch
+                            .keyspace(&self.state)
+                            .delete(format!("{DATA}{key}"))
+                            .map_err(io::Error::other)?,
+                    }
                     written.insert(key, value);
                 }
                 EntryPayload::Membership(membership) => {
                     let stored = Membership::new(Some(entry.log_id), membership);
-                    self.state.put_to(&mut batch, MEMBERSHIP, encode(&stored)?);
+                    batch
+                        .keyspace(&self.state)
+                        .put(MEMBERSHIP, encode(&stored)?)
+                        .map_err(io::Error::other)?;
                 }
             }
-            self.state.put_to(&mut batch, APPLIED, encode(&entry.log_id)?);
+            batch.keyspace(&self.state).put(APPLIED, encode(&entry.log_id)?).map_err(io::Error::other)?;
             if let Some(responder) = responder {
                 responses.push((responder, response));
             }
@@ -154,16 +163,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let data: BTreeMap<String, String> = decode(&bytes)?;
         // A single batch replaces the old data with the new.
         let mut batch = WriteBatch::new();
-        self.state.delete_range_to(&mut batch, DATA.."d0");
+        batch.keyspace(&self.state).delete_range(DATA.."d0").map_err(io::Error::other)?;
         for (key, value) in &data {
-            self.state.put_to(&mut batch, format!("{DATA}{key}"), value);
+            batch.keyspace(&self.state).put(format!("{DATA}{key}"), value).map_err(io::Error::other)?;
         }
         match &meta.last_log_id {
-            Some(last) => self.state.put_to(&mut batch, APPLIED, encode(last)?),
-            None => self.state.delete_to(&mut batch, APPLIED),
-        };
+            Some(last) => {
+                batch.keyspace(&self.state).put(APPLIED, encode(last)?).map_err(io::Error::other)?
+            }
+            None => batch.keyspace(&self.state).delete(APPLIED).map_err(io::Error::other)?,
+        }
         let membership = encode(&meta.last_membership)?;
-        self.state.put_to(&mut batch, MEMBERSHIP, membership);
+        batch.keyspace(&self.state).put(MEMBERSHIP, membership).map_err(io::Error::other)?;
         self.keep_snapshot(&mut batch, meta, &bytes)?;
         self.write(&batch).await
     }
@@ -171,7 +182,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let moment = self.db.snapshot();
         let Some(meta) = at(&moment, &self.snapshots, "meta")? else { return Ok(None) };
-        let data = moment.get_in(&self.snapshots, "data").map_err(io::Error::other)?.unwrap_or_default();
+        let data =
+            moment.keyspace(&self.snapshots).get("data").map_err(io::Error::other)?.unwrap_or_default();
         Ok(Some(Snapshot { meta, snapshot: data.to_vec() }))
     }
 }

@@ -3,7 +3,8 @@
 //! `third-party-format [DIRECTORY]` creates the store there and keeps it. Without an argument it uses a
 //! temporary directory.
 
-use esker::{ByLevel, Db, KeyspaceOptions};
+use esker::options::ByLevel;
+use esker::{Db, KeyspaceOptions};
 use std::path::Path;
 use std::sync::Arc;
 use third_party_format::{Chunked, NAME};

@@ -63,13 +63,6 @@ impl BlockFormat {
         BlockFormat(())
     }
 
-    /// Does nothing; kept for compatibility. A hash index does not speed up lookups, so writers never add
-    /// one, and readers skip it in older tables.
-    #[must_use]
-    pub const fn with_hash_index(self, _yes: bool) -> BlockFormat {
-        self
-    }
-
     /// Opens a table and returns the concrete reader type, for callers that know the format at compile time.
     ///
     /// # Errors

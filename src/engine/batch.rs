@@ -99,18 +99,6 @@ impl WriteBatch {
         self.add(DEFAULT_KEYSPACE, key.as_ref(), Entry::Delete)
     }
 
-    /// Deletes every key from `start` (inclusive) to `end` (exclusive) in the default keyspace.
-    /// [Scopes](crate::scope) take a range.
-    #[doc(hidden)]
-    pub fn delete_range(&mut self, start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> &mut WriteBatch {
-        // An empty end would stand for no end, so another empty range takes its place.
-        let (start, end) = match (start.as_ref(), end.as_ref()) {
-            (start, []) => (start.max(&[0]), &[0][..]),
-            range => range,
-        };
-        self.add(DEFAULT_KEYSPACE, start, Entry::RangeDelete { end })
-    }
-
     /// The number of operations.
     pub fn len(&self) -> usize {
         self.count as usize
@@ -315,9 +303,8 @@ impl<'a> Op<'a> {
         (self.kind == Kind::RangeDelete).then_some(self.value)
     }
 
-    /// Whether the operation may be written only to a [marked](crate::record::segment_features) segment.
     #[inline]
-    pub(crate) fn needs_mark(&self) -> bool {
+    pub(crate) fn is_operand_or_expiring(&self) -> bool {
         !matches!(self.kind, Kind::Put | Kind::Delete | Kind::RangeDelete)
     }
 
@@ -561,7 +548,8 @@ mod tests {
     #[test]
     fn payloads_round_trip_and_cuts_are_refused() {
         let mut batch = WriteBatch::new();
-        batch.put("k", "v").delete("").delete_range("a", "b").put(vec![0xff; 300], vec![7; 70_000]);
+        batch.put("k", "v").delete("").add(DEFAULT_KEYSPACE, b"a", Entry::RangeDelete { end: b"b" });
+        batch.put(vec![0xff; 300], vec![7; 70_000]);
         let bytes = payload(&batch, 42);
         let (seqno, ops) = decode_payload(&bytes).unwrap();
         let ops: Vec<_> = ops.iter().collect();

@@ -118,7 +118,8 @@ pub enum Event {
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
-/// use esker::{Db, Event, EventListener};
+/// use esker::stats::{Event, EventListener};
+/// use esker::Db;
 /// use std::sync::Arc;
 /// use std::sync::atomic::{AtomicU64, Ordering};
 ///

@@ -36,7 +36,7 @@ pub struct CompactionInfo {
 /// value. Open cursors and ranges do not change.
 ///
 /// If the filter panics or returns too long a value, the entry stays as it is, and listeners get an
-/// [`Event::BackgroundError`](crate::Event).
+/// [`Event::BackgroundError`](crate::stats::Event).
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -93,7 +93,8 @@ pub trait CompactionFilter: Send + Sync {
     /// It counts as at least a second. The default is `None`: never.
     ///
     /// Background work rewrites one table at a time, oldest first. It does so only while no other compaction
-    /// is needed, for at most a quarter of the time, and not with [`Fifo`](crate::CompactionStrategy::Fifo).
+    /// is needed, for at most a quarter of the time, and not with
+    /// [`Fifo`](crate::options::CompactionStrategy::Fifo).
     fn max_table_age(&self) -> Option<Duration> {
         None
     }
@@ -133,7 +134,7 @@ pub enum Folded {
 /// Versions are folded in pairs from the newest to the oldest. A fold must be deterministic and associative,
 /// because the timing of compactions decides which versions are folded together. If the fold panics or
 /// returns too long a value, the versions stay apart, and listeners get an
-/// [`Event::BackgroundError`](crate::Event).
+/// [`Event::BackgroundError`](crate::stats::Event).
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -213,7 +214,7 @@ pub trait Collector: Send {
 pub type EntryCount = Box<dyn Fn() -> u64 + Send + Sync>;
 
 /// Makes a [`Collector`] for each table of a keyspace. If a collector panics, its table gets no collected
-/// bytes, and listeners get an [`Event::BackgroundError`](crate::Event).
+/// bytes, and listeners get an [`Event::BackgroundError`](crate::stats::Event).
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -265,7 +266,7 @@ pub trait CollectorFactory: Send + Sync {
     /// the table was written without this collector. The default returns `false`.
     ///
     /// Background work rewrites such tables slowly, one after another, and each at most once. It skips
-    /// keyspaces with [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo).
+    /// keyspaces with [`CompactionStrategy::Fifo`](crate::options::CompactionStrategy::Fifo).
     fn is_outdated(&self, collected: Option<&[u8]>) -> bool {
         let _ = collected;
         false
@@ -290,7 +291,7 @@ pub trait CollectorFactory: Send + Sync {
     /// everything.
     ///
     /// Return an error that describes the difference. The store then repeats the compaction and emits
-    /// [`Event::BackgroundError`](crate::Event). If the check also fails for the repeated compaction
+    /// [`Event::BackgroundError`](crate::stats::Event). If the check also fails for the repeated compaction
     /// (`is_repeated`), the store becomes read-only and keeps the old tables.
     ///
     /// Not called if range deletes, a filter, a time to live or an expiry may have removed entries, or if a

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// A flush or a compaction of one keyspace. [`EventListener::on_job`](crate::EventListener::on_job) gets it
-/// when it begins, and once more when it ends or fails.
+/// A flush or a compaction of one keyspace. [`EventListener::on_job`](crate::stats::EventListener::on_job)
+/// gets it when it begins, and once more when it ends or fails.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Job {

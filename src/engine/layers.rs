@@ -33,7 +33,7 @@ impl Db {
     ///
     /// # Errors
     /// None, unless the environment leaves background work to the caller
-    /// ([`Background::Stepped`](crate::Background::Stepped)). Then this call does a piece of that work
+    /// ([`Background::Stepped`](crate::env::Background::Stepped)). Then this call does a piece of that work
     /// instead of waiting, and returns its errors.
     ///
     /// ```
@@ -146,7 +146,8 @@ impl Builder {
     /// [`submit_if_kept`](Keyspace::submit_if_kept).
     ///
     /// ```
-    /// use esker::{Db, Eviction};
+    /// use esker::memory::Eviction;
+    /// use esker::Db;
     /// // `film#1` and `film#2` are parts of `film`.
     /// let builder = Db::builder().key_owner(|key| Some(&key[..key.iter().position(|&byte| byte == b'#')?]));
     /// let cache = builder.in_memory_limited(1 << 20, Eviction::LeastRecentlyUsed)?;

@@ -117,17 +117,3 @@ pub mod locks {
     pub use crate::conflicts::{KeyLocks, LockFailure, LockOwner, LockRequest};
     pub use crate::fork::Origin;
 }
-
-// Released programs find these names here.
-#[doc(hidden)]
-pub use {
-    changes::{Change, ChangeBatch, ChangeKind, Changes, Subscription},
-    env::*,
-    fs::SpareTime,
-    hooks::*,
-    memory::{Eviction, MemoryUsage},
-    options::{ByLevel, CompactionStrategy, Compression, Recovery, TableIo},
-    scope::{CommitFuture, TransactionRange},
-    stats::*,
-    tools::*,
-};

@@ -20,9 +20,10 @@ mod doors {
     use crate::encryption::Keys;
     use crate::fs::Env;
     use crate::manifest::VersionSet;
+    use crate::options::Recovery;
     use crate::record::{Expect, HEADER_LEN, LogHeader, LogKind, LogReader, append_record, encode_header};
     use crate::tables::SegmentFormat;
-    use crate::{Recovery, Result, wal};
+    use crate::{Result, wal};
     use esker_table::{ByteSource, TableFormat};
     use std::path::Path;
     use std::sync::Arc;

@@ -12,7 +12,7 @@ use crate::staging::Staging;
 use crate::unapplied::Unapplied;
 use esker::env::Env;
 use esker::options::Compression;
-use esker::{Cursor, DEFAULT_KEYSPACE_NAME, Db, Error, Keyspace, ReadOptions, Result};
+use esker::{Cursor, DEFAULT_KEYSPACE_NAME, Db, Error, Keyspace, ReadOptions, Readable, Result};
 use esker_format_leveldb::LevelDbFormat;
 use esker_format_rocksdb::{BYTEWISE, Purpose, RocksDbFormat, SEQNO_SHIFT};
 use esker_table::{Kind, TableFormat, Trailer, WriteOptions};
@@ -185,7 +185,7 @@ impl Export {
     fn split(&self) -> Result<[Vec<&(Keyspace, ReadOptions)>; 2]> {
         let mut written = Vec::new();
         for one @ (keyspace, options) in &self.keyspaces {
-            if self.engine == Engine::RocksDb || keyspace.cursor_with(options)?.next()? {
+            if self.engine == Engine::RocksDb || keyspace.with(options).cursor()?.next()? {
                 written.push(one);
             }
         }
@@ -208,7 +208,7 @@ impl Export {
             format!("{engine} has only one keyspace, so `{}` is left out", keyspace.name())
         }));
         for (keyspace, options) in written {
-            let (name, mut cursor, mut expiring) = (keyspace.name(), keyspace.cursor_with(options)?, 0u64);
+            let (name, mut cursor, mut expiring) = (keyspace.name(), keyspace.with(options).cursor()?, 0u64);
             let mut bytes = 0;
             while cursor.next()? {
                 bytes += (cursor.key().len() + cursor.value().len()) as u64 + PAIR_OVERHEAD;
@@ -292,7 +292,7 @@ impl Export {
                 family = highest_family;
                 edits.push(new_family(family, Some(keyspace.name().into())));
             }
-            let (mut cursor, mut added) = (keyspace.cursor_with(options)?, Vec::new());
+            let (mut cursor, mut added) = (keyspace.with(options).cursor()?, Vec::new());
             let levels = self.levels.or(self.program.levels(keyspace.name())).unwrap_or(LEVELS);
             cursor.next()?;
             while cursor.valid() {

@@ -8,7 +8,7 @@ use crate::staging::Staging;
 use crate::tables;
 use esker::env::Background;
 use esker::tools::{KeyspaceParts, TablePart};
-use esker::{Builder, Db, ReadOptions, Result};
+use esker::{Builder, Db, ReadOptions, Readable, Result};
 use esker_table::Run;
 use std::io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
 use std::path::Path;
@@ -175,7 +175,7 @@ impl Source {
         let (all, mut done) =
             (from.stats().keyspaces.iter().map(|keyspace| keyspace.entries).sum::<u64>(), 0);
         for KeyspaceParts { name, .. } in &parts {
-            let mut cursor = from.keyspace(name)?.cursor_with(&ReadOptions::new().fill_cache(false))?;
+            let mut cursor = from.keyspace(name)?.with(ReadOptions::new().fill_cache(false)).cursor()?;
             to.keyspace(name)?.ingest(|writer| {
                 while cursor.next()? {
                     writer.put(cursor.key(), cursor.value())?;

@@ -301,7 +301,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_reply_shows_a_synced_write_only_after_its_sync() {
-        let env = esker::testing::SimEnv::new().with_background(esker::Background::Threads);
+        let env = esker::testing::SimEnv::new().with_background(esker::env::Background::Threads);
         let db = esker::Db::builder().env(Arc::new(env.clone())).open("store").unwrap();
         let keyspace =
             Arc::new(crate::PlainKeyspace::open(&db, "default", esker::Durability::Synced).unwrap());

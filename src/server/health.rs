@@ -141,8 +141,10 @@ fn own_problems(server: &Server) -> Vec<Problem> {
         }
         problems.push(Problem::new(READ_ONLY, Severity::NotReady, text));
     }
-    let usage =
-        server.served_db().memory_usage().filter(|_| server.config.maxmemory_policy == esker::Eviction::None);
+    let usage = server
+        .served_db()
+        .memory_usage()
+        .filter(|_| server.config.maxmemory_policy == esker::memory::Eviction::None);
     if usage.is_some_and(|usage| usage.used_bytes > usage.max_bytes / 10 * 9) {
         let text = "the cache is over 90 % full, and refuses writes at its limit: raise `maxmemory`, or set `maxmemory-policy`";
         problems.push(Problem::new("cache_full", Severity::Warning, text.to_owned()));

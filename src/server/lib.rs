@@ -33,10 +33,5 @@ mod tasks;
 mod tls;
 mod warnings;
 
-/// The generators and gauges of the benchmarks, from `esker-tools`.
-pub mod bench {
-    pub use esker_tools::bench::{choice, process, record};
-}
-
 pub use cli::main;
 pub use resp::fuzz_requests;

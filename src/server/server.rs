@@ -204,7 +204,7 @@ impl Server {
 }
 
 /// Why a store takes no writes, or only deletes.
-pub(crate) fn why_no_writes(stats: &esker::Stats) -> Option<String> {
+pub(crate) fn why_no_writes(stats: &esker::stats::Stats) -> Option<String> {
     let full = || "the disk is full; free some space, or delete keys".to_owned();
     stats.read_only.clone().or_else(|| stats.is_disk_full.then(full))
 }

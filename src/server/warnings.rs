@@ -9,7 +9,7 @@ use crate::tls::Port;
 /// `/status`.
 pub(crate) fn warnings(config: &Config, addresses: &Addresses) -> Vec<String> {
     let mut warnings = config.unknown_variables.clone();
-    if !config.is_cache() && config.maxmemory_policy != esker::Eviction::None {
+    if !config.is_cache() && config.maxmemory_policy != esker::memory::Eviction::None {
         warnings.push("`maxmemory-policy` has no effect without `maxmemory`: nothing is evicted".to_owned());
     }
     if config.tls_optional.contains(&Port::Peer) {

@@ -5,10 +5,12 @@
 //! their bytes. Bytes may grow 25 times, because a memtable rebuilds its index of range deletes a logarithmic
 //! number of times. A quadratic cost grows 100 times.
 
+use esker::changes::Changes;
+use esker::memory::Eviction;
 use esker::operator::{Append, Counter, MergeOperator, Set};
 use esker::testing::{SimEnv, steps};
 use esker::{
-    Changes, Db, Durability, Eviction, Keyspace, KeyspaceOptions, Result, Slice, Snapshot, Transaction,
+    Db, Durability, Keyspace, KeyspaceOptions, Readable, Result, Slice, Snapshot, Transaction, Writable,
     WriteBatch, WriteOptions,
 };
 use esker_tests::counting::{allocated_bytes, allocations};
@@ -53,11 +55,11 @@ fn key(i: u32) -> Vec<u8> {
 
 /// Does a write in the job's batch or transaction, or alone.
 macro_rules! write {
-    ($job:ident.$keyspace:ident, $alone:ident, $to:ident, $within:ident, $($argument:expr),*) => {
+    ($job:ident.$keyspace:ident, $method:ident, $($argument:expr),*) => {
         match (&mut $job.batch, &$job.tx) {
-            (Some(batch), _) => Ok(_ = $job.$keyspace.$to(batch, $($argument),*)),
-            (_, Some(tx)) => tx.$within(&$job.$keyspace, $($argument),*),
-            _ => $job.$keyspace.$alone($($argument),*),
+            (Some(batch), _) => batch.keyspace(&$job.$keyspace).$method($($argument),*),
+            (_, Some(tx)) => tx.keyspace(&$job.$keyspace).$method($($argument),*),
+            _ => $job.$keyspace.$method($($argument),*),
         }
     };
 }
@@ -104,23 +106,23 @@ impl Job {
     }
 
     fn put(&mut self, i: u32) -> Result<()> {
-        write!(self.db, put, put_to, put_in, key(i), "value")
+        write!(self.db, put, key(i), "value")
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<()> {
-        write!(self.db, delete, delete_to, delete_in, key)
+        write!(self.db, delete, key)
     }
 
     fn delete_range(&mut self, range: impl esker::KeyRange) -> Result<()> {
-        write!(self.db, delete_range, delete_range_to, delete_range_in, range)
+        write!(self.db, delete_range, range)
     }
 
     fn count_up(&mut self, i: u32) -> Result<()> {
-        write!(self.counters, merge, merge_to, merge_in, key(i), Counter::encode(1))
+        write!(self.counters, merge, key(i), Counter::encode(1))
     }
 
     fn get(&self, keyspace: &Keyspace, i: u32) -> Result<Option<Slice>> {
-        self.tx.as_ref().map_or_else(|| keyspace.get(key(i)), |tx| tx.get_in(keyspace, key(i)))
+        self.tx.as_ref().map_or_else(|| keyspace.get(key(i)), |tx| tx.keyspace(keyspace).get(key(i)))
     }
 
     /// The first or the last key with this prefix.
@@ -151,13 +153,11 @@ const WRITES: &[(&str, Operation)] = &[
     ("put", |job, i| job.put(job.n + i)),
     ("overwrite", |job, _| job.put(0)),
     ("delete", |job, i| job.delete(&key(i))),
-    ("put_expiring", |job, i| {
-        write!(job.db, put_expiring, put_expiring_to, put_expiring_in, key(i), "", HOUR)
-    }),
+    ("put_expiring", |job, i| write!(job.db, put_expiring, key(i), "", HOUR)),
     ("merge into many keys", |job, i| job.count_up(i)),
     ("merge into a counter", |job, _| job.count_up(0)),
-    ("merge into a set", |job, i| write!(job.sets, merge, merge_to, merge_in, "set", Set::insert(key(i)))),
-    ("merge into a log", |job, i| write!(job.logs, merge, merge_to, merge_in, "log", key(i))),
+    ("merge into a set", |job, i| write!(job.sets, merge, "set", Set::insert(key(i)))),
+    ("merge into a log", |job, i| write!(job.logs, merge, "log", key(i))),
     ("delete_range beside puts", |job, i| job.put(job.n + i).and(job.delete_range(key(i)..key(i + 1)))),
     ("delete_range from the start", |job, i| job.delete_range(key(0)..=key(i))),
     ("delete_range to the end", |job, i| job.delete_range(key(job.n - 1 - i)..)),
@@ -193,7 +193,7 @@ const READS: &[(&str, Operation)] = &[
     }),
     ("pop by expiry", |job, i| {
         assert_eq!(job.end(b"k", true)?.unwrap(), key(i));
-        write!(job.db, put_expiring, put_expiring_to, put_expiring_in, key(i), "", SystemTime::UNIX_EPOCH)
+        write!(job.db, put_expiring, key(i), "", SystemTime::UNIX_EPOCH)
     }),
     ("look into an emptied range", |job, i| {
         if i == 0 {

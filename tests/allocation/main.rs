@@ -8,7 +8,8 @@
 
 mod growth;
 
-use esker::{ByLevel, Compression, Db, KeyspaceOptions, TableIo};
+use esker::options::{ByLevel, Compression, TableIo};
+use esker::{Db, KeyspaceOptions};
 use esker_tests::counting::{Counting, allocations};
 
 #[global_allocator]

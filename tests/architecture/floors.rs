@@ -185,7 +185,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/cluster/message/encoding",
-        "malformed < field < causal cluster envelope frame gossip replica request",
+        "malformed < field < frame < causal cluster envelope gossip replica request",
     ),
     (
         "src/cluster/rebuild",
@@ -207,7 +207,7 @@ const FLOORS: &[(&str, &str)] = &[
          single_copy < journals",
     ),
     ("src/cluster/store/record", "scan < newest"),
-    ("src/cluster/store/watermark", "gained settlement trust < fold"),
+    ("src/cluster/store/watermark", "gained lone_writes trust < settlement < fold"),
     ("src/cluster/store/identity", "directory_info left marks < author"),
     ("src/cluster/store/digests", "tree < collector key_list sums < recount"),
     ("src/cluster/store/replicated", "cleared options survey < key_count pages registry size"),

@@ -1,7 +1,8 @@
 //! Whoever changes the files, and corrects their checksums, causes errors and no answers.
 
 use super::*;
-use esker::{Env, Error};
+use esker::Error;
+use esker::env::Env;
 use esker_test_depth::by_depth;
 use esker_tests::tampering::{Files, LOGGED, correct_checksums, is_log, is_noticed, records, repair, sample};
 
@@ -112,7 +113,11 @@ fn an_encrypted_store_takes_no_plain_file() {
     contents(&plain).iter().for_each(|(path, bytes)| env.write_file(path, bytes).unwrap());
     let refused = builder(&env).encryption_key(KEY).open(DIR).unwrap_err();
     assert!(refused.to_string().contains("it is not encrypted"), "{refused}");
-    esker::repair(DIR, esker::RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY)).unwrap();
+    esker::tools::repair(
+        DIR,
+        esker::tools::RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY),
+    )
+    .unwrap();
     assert_eq!(builder(&env).encryption_key(KEY).open(DIR).unwrap().first().unwrap(), None);
 }
 
@@ -132,10 +137,10 @@ fn no_plain_file_is_taken_once_the_store_is_encrypted() {
     // These keys allow plain files, but only the program can ask for that.
     env.write_file("store/KEYS", &early_keys).unwrap();
     let strict = || builder(&env).encryption_key(KEY);
-    let repair = esker::RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY);
+    let repair = esker::tools::RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY);
     let openings = [strict().open(DIR).err(), strict().open_reader(DIR).err()];
     for refused in
-        openings.into_iter().chain([strict_reader.catch_up().err(), esker::repair(DIR, repair).err()])
+        openings.into_iter().chain([strict_reader.catch_up().err(), esker::tools::repair(DIR, repair).err()])
     {
         let is_refused =
             refused.as_ref().is_some_and(|error| error.to_string().contains("not wholly encrypted"));
@@ -156,7 +161,11 @@ fn an_early_manifest_vouches_for_no_plain_table() {
 
     let refused = builder(&env).encryption_key(KEY).open(DIR).unwrap_err();
     assert!(refused.to_string().contains("a table that is not encrypted"), "{refused}");
-    esker::repair(DIR, esker::RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY)).unwrap();
+    esker::tools::repair(
+        DIR,
+        esker::tools::RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY),
+    )
+    .unwrap();
     assert!(!builder(&env).encryption_key(KEY).open(DIR).unwrap().contains_key(pair(1).0).unwrap());
 }
 

@@ -3,7 +3,8 @@
 use crate::KEY;
 use esker::random::Random;
 use esker::testing::SimEnv;
-use esker::{BackupReport, BackupSource, Backups, Builder, ClusterBackup, Db};
+use esker::tools::{BackupReport, BackupSource, Backups, ClusterBackup};
+use esker::{Builder, Db};
 use esker_tests::bucket::SimBucket;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,11 @@
 //! Wrong keys, lost keys, and changes of keys.
 
 use super::*;
+use esker::Error;
 use esker::encryption::{KeyWrapper, MasterKey};
+use esker::env::Env;
 use esker::testing::{CrashMode, Fault};
 use esker::tools::{Backups, ContinuousOptions, RepairOptions, Until};
-use esker::{Env, Error};
 use std::io;
 
 /// Neither an opening nor a repair gets past the keys, or changes a file.
@@ -13,9 +14,11 @@ fn assert_refused(env: &SimEnv, key: Option<[u8; 32]>, words: &str) {
     let builder = || key.into_iter().fold(builder(env), Builder::encryption_key);
     let options =
         key.into_iter().fold(RepairOptions::new().env(Arc::new(env.clone())), RepairOptions::encryption_key);
-    for error in
-        [builder().open(DIR).err(), builder().open_reader(DIR).err(), esker::repair(DIR, options).err()]
-    {
+    for error in [
+        builder().open(DIR).err(),
+        builder().open_reader(DIR).err(),
+        esker::tools::repair(DIR, options).err(),
+    ] {
         assert!(
             matches!(&error, Some(error @ Error::WrongKey { .. }) if error.to_string().contains(words)),
             "{error:?}"
@@ -54,7 +57,7 @@ fn a_wrong_or_missing_key_changes_nothing() {
 
     for part in ["MANIFEST", ".wal"] {
         remove(&env, part);
-        let repaired = esker::repair(DIR, RepairOptions::new().env(Arc::new(env.clone())));
+        let repaired = esker::tools::repair(DIR, RepairOptions::new().env(Arc::new(env.clone())));
         assert!(matches!(repaired, Err(Error::WrongKey { .. })), "without {part}: {repaired:?}");
     }
 }
@@ -192,7 +195,7 @@ fn a_key_stays_while_a_file_that_a_repair_has_set_aside_has_it() {
         bytes[200] ^= 1;
         env.write_file(&path, &bytes).unwrap();
         let options = RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY);
-        assert!(!esker::repair(DIR, options).unwrap().set_aside.is_empty(), "{part}");
+        assert!(!esker::tools::repair(DIR, options).unwrap().set_aside.is_empty(), "{part}");
 
         let db = builder(&env).encryption_key(KEY).open(DIR).unwrap();
         let stats = db.change_key(OTHER_KEY).and_then(|()| db.retire_keys()).unwrap();
@@ -296,7 +299,7 @@ fn a_file_of_the_user_may_have_the_name_keys() {
     }
     fill(&beside().open(DIR).unwrap());
     check(&builder(&env).open(DIR).unwrap());
-    assert!(esker::repair(DIR, RepairOptions::new().env(Arc::new(env.clone()))).unwrap().is_intact());
+    assert!(esker::tools::repair(DIR, RepairOptions::new().env(Arc::new(env.clone()))).unwrap().is_intact());
     assert!(builder(&env).encryption_key(KEY).encrypt_existing(true).open(DIR).is_err());
     assert_eq!(env.read_file("store/KEYS").unwrap(), KEY);
 }

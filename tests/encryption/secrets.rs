@@ -1,7 +1,8 @@
 //! What an encrypted store shows, and to whom.
 
 use super::*;
-use esker::{Atomic, ByLevel, Compression, Error, KeyspaceOptions, WriteBatch};
+use esker::options::{ByLevel, Compression};
+use esker::{Atomic, Error, KeyspaceOptions, WriteBatch};
 use std::process::Command;
 
 #[test]
@@ -26,7 +27,8 @@ fn no_written_byte_shows_a_pair() {
             .for_each(|(key, value)| large.put(key, value).unwrap());
         large.commit().unwrap();
         let mut batch = WriteBatch::new();
-        batch.delete_range(format!("{MARKER} a"), format!("{MARKER} b"));
+        esker::Writable::delete_range(&batch.keyspace(&db), format!("{MARKER} a")..format!("{MARKER} b"))
+            .unwrap();
         db.write(batch, esker::Durability::Synced).unwrap();
         db.checkpoint("checkpoint").and_then(|()| db.backup("backups")).and_then(|_| db.compact(..)).unwrap();
         check(&db);
@@ -93,12 +95,12 @@ fn a_program_in_python_decrypts_a_table_and_a_log() {
         }
         let table = dir.path().join("plain.sst");
         std::fs::write(&table, run.stdout).unwrap();
-        let mut take = |part: esker::Inspected<'_>| {
-            if let esker::Inspected::Entry { kind: "put", key, value, .. } = part {
+        let mut take = |part: esker::tools::Inspected<'_>| {
+            if let esker::tools::Inspected::Entry { kind: "put", key, value, .. } = part {
                 joined.put(key, value).unwrap();
             }
         };
-        esker::inspect(&table, esker::InspectOptions::new().entries(true), &mut take).unwrap();
+        esker::tools::inspect(&table, esker::tools::InspectOptions::new().entries(true), &mut take).unwrap();
     }
     assert!(logged >= 60);
     check(&joined);

@@ -4,9 +4,11 @@
 use crate::repair::{
     LIFE, STORE, edit_of, open_plainly, remove, repair, without_both_manifests, without_manifest,
 };
+use esker::options::CompactionStrategy;
 use esker::random::Random;
 use esker::testing::{Fault, SimEnv};
-use esker::{Builder, CompactionStrategy, Db, Keyspace, KeyspaceOptions, RepairOptions};
+use esker::tools::RepairOptions;
+use esker::{Builder, Db, Keyspace, KeyspaceOptions};
 use std::sync::Arc;
 
 /// Pairs of options: the first removes the entries of [`write_rows`], and the second keeps them.
@@ -145,7 +147,7 @@ fn a_limit_that_still_holds_survives_the_manifest_in_a_store_and_its_checkpoint(
         db.checkpoint("disk/checkpoint").unwrap();
         db.close().unwrap();
         without_manifest(&env);
-        esker::repair("disk/checkpoint", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
+        esker::tools::repair("disk/checkpoint", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
         for dir in [STORE, "disk/checkpoint"] {
             let db = Db::builder().env(Arc::new(env.clone())).open(dir).unwrap();
             let options = db.options();

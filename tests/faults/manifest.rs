@@ -13,17 +13,19 @@ fn files(env: &SimEnv, part: &str) -> Vec<String> {
     env.files().into_iter().map(|(path, _)| path).filter(|path| path.contains(part)).collect()
 }
 
-/// The first options of a store need a new MANIFEST.
+/// A scrub that misses the mirror asks for a new MANIFEST.
 #[test]
 fn a_shortage_at_any_call_of_a_replacement_passes() {
     let options = || KeyspaceOptions::new().ttl(Duration::from_secs(1 << 20));
     for fault in [Fault::NoDescriptors, Fault::NoInodes, Fault::NoSpace] {
         let mut failures = 0;
-        for call in 0..30 {
+        for call in 0..50 {
             let env = SimEnv::new();
             let db = open_plainly(&env);
             db.put("before", "").and_then(|()| db.sync()).unwrap();
+            remove(&env, &files(&env, ".mirror")[0]);
             env.fail_from(env.calls() + call, fault);
+            let _ = db.scrub_now().and_then(|_| db.step_background());
             if let Err(error) = db.create_keyspace("new", options()) {
                 assert!(error.is_shortage(), "{fault:?} from call {call}: {error}");
                 failures += 1;
@@ -33,6 +35,8 @@ fn a_shortage_at_any_call_of_a_replacement_passes() {
             }
             env.clear_faults();
             env.advance(Duration::from_secs(60));
+            step(&db);
+            db.scrub_now().unwrap();
             step(&db);
             db.keyspace_or_create("new", options())
                 .unwrap()

@@ -1,11 +1,10 @@
 //! Repair of stores with a long random history, after one file was lost or damaged.
 
+use esker::options::CompactionStrategy;
 use esker::random::Random;
 use esker::testing::SimEnv;
-use esker::{
-    CompactionStrategy, Db, Durability, Error, KeyspaceOptions, RepairOptions, RepairReport, WriteBatch,
-    WriteOptions,
-};
+use esker::tools::{RepairOptions, RepairReport};
+use esker::{Db, Durability, Error, KeyspaceOptions, Writable, WriteBatch, WriteOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -75,7 +74,7 @@ impl Life {
                 let mut batch = WriteBatch::new();
                 for _ in 0..1 + random.below(4) {
                     let (key, value) = (key(random), random_value(random));
-                    keyspace.put_to(&mut batch, &key, &value);
+                    batch.keyspace(&keyspace).put(&key, &value).unwrap();
                     self.history.get_mut(name).unwrap().entry(key.clone()).or_default().insert(value.clone());
                     self.content.get_mut(name).unwrap().insert(key, value);
                 }
@@ -112,7 +111,7 @@ impl Life {
     /// A copy of the disk that shares nothing with this one.
     fn copy(&self) -> SimEnv {
         let env = SimEnv::new();
-        esker::Env::create_dir_all(&env, Path::new(STORE)).unwrap();
+        esker::env::Env::create_dir_all(&env, Path::new(STORE)).unwrap();
         for (path, _) in self.env.files() {
             env.write_file(&path, &self.env.read_file(&path).unwrap()).unwrap();
         }
@@ -153,7 +152,7 @@ impl Life {
 }
 
 pub(crate) fn repair(env: &SimEnv) -> Result<RepairReport, Error> {
-    esker::repair(STORE, RepairOptions::new().env(Arc::new(env.clone())))
+    esker::tools::repair(STORE, RepairOptions::new().env(Arc::new(env.clone())))
 }
 
 fn files(env: &SimEnv, wanted: impl Fn(&str) -> bool) -> Vec<(String, u64)> {
@@ -161,7 +160,7 @@ fn files(env: &SimEnv, wanted: impl Fn(&str) -> bool) -> Vec<(String, u64)> {
 }
 
 pub(crate) fn remove(env: &SimEnv, path: &str) {
-    esker::Env::remove_file(env, Path::new(path)).unwrap();
+    esker::env::Env::remove_file(env, Path::new(path)).unwrap();
 }
 
 #[test]
@@ -400,7 +399,7 @@ fn a_repair_that_spills_keeps_what_one_in_memory_keeps() {
         let mut options = RepairOptions::new().env(Arc::new(env.clone()));
         options.memory_budget = memory_budget;
         env.start_trace();
-        esker::repair(STORE, options).unwrap();
+        esker::tools::repair(STORE, options).unwrap();
         let has_spilled =
             env.trace().iter().any(|call| call.path.extension().is_some_and(|kind| kind == "spill"));
         assert_eq!(files(&env, |path| path.ends_with(".spill")), []);

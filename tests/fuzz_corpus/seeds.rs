@@ -1,9 +1,10 @@
 //! The seed corpus: small, and real. Tables, logs and MANIFESTs come from a store that is written here;
 //! operations from arbitrary bytes; messages between nodes from the generator of `esker-cluster`'s own tests.
 
+use esker::env::Env;
 use esker::random::Random;
 use esker::testing::{SimEnv, payloads};
-use esker::{Db, Durability, Env, KeyspaceOptions, MIN_MEMORY_BUDGET, WriteBatch};
+use esker::{Db, Durability, KeyspaceOptions, MIN_MEMORY_BUDGET, Writable, WriteBatch};
 use esker_cluster::causality::{Actor, Context, ContextKey, Dot};
 use esker_cluster::message::encoding::encode;
 use esker_cluster::message::encoding::testing::{KINDS, envelope};
@@ -42,8 +43,8 @@ fn store() -> SimEnv {
     for i in 0..30u32 {
         let mut batch = WriteBatch::new();
         batch.put(format!("key/{i:03}"), vec![b'.'; 100]).delete("key/002");
-        other.put_to(&mut batch, "both", i.to_be_bytes());
-        other.delete_range_to(&mut batch, "m".."p");
+        batch.keyspace(&other).put("both", i.to_be_bytes()).unwrap();
+        batch.keyspace(&other).delete_range("m".."p").unwrap();
         let durability = if i % 5 == 0 { Durability::Synced } else { Durability::Buffered };
         db.write(batch, durability).unwrap();
         if i == 3 {

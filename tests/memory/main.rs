@@ -7,7 +7,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-use esker::{CompactionStrategy, Db, KeyspaceOptions, TableIo};
+use esker::options::{CompactionStrategy, TableIo};
+use esker::{Db, KeyspaceOptions};
 use esker_test_depth::by_depth;
 use esker_tests::counting::{Counting, held};
 use std::sync::Mutex;
@@ -147,7 +148,7 @@ fn scrubbing_and_verifying_stay_within_the_budget_whatever_they_find() {
     let _alone = COUNTING.lock().unwrap();
     for (format, is_removed) in [("block", false), ("block", true), ("plain", false), ("plain", true)] {
         let dir = tempfile::tempdir().unwrap();
-        let options = KeyspaceOptions::new().format(esker::ByLevel::all(format.to_owned()));
+        let options = KeyspaceOptions::new().format(esker::options::ByLevel::all(format.to_owned()));
         let builder = Db::builder().keyspace_defaults(options).background_threads(1);
         let db = builder.clone().memory_budget(512 << 20).open(dir.path()).unwrap();
         let mut random = esker::random::Random::new(1);
@@ -229,7 +230,7 @@ fn a_repair_of_a_damaged_table_stays_within_a_budget_that_is_smaller_than_the_ta
     let _alone = COUNTING.lock().unwrap();
     for format in ["block", "plain"] {
         let dir = tempfile::tempdir().unwrap();
-        let options = KeyspaceOptions::new().format(esker::ByLevel::all(format.to_owned()));
+        let options = KeyspaceOptions::new().format(esker::options::ByLevel::all(format.to_owned()));
         let db = Db::builder().keyspace_defaults(options).open(dir.path()).unwrap();
         let mut random = esker::random::Random::new(1);
         db.ingest(|to| (0..PAIRS).try_for_each(|i| to.put(i.to_be_bytes(), random.bytes(1000)))).unwrap();
@@ -243,9 +244,9 @@ fn a_repair_of_a_damaged_table_stays_within_a_budget_that_is_smaller_than_the_ta
         bytes[100] ^= 1;
         std::fs::write(&table, bytes).unwrap();
 
-        let mut options = esker::RepairOptions::new();
+        let mut options = esker::tools::RepairOptions::new();
         options.memory_budget = BUDGET;
-        let held = held(|| assert!(esker::repair(dir.path(), options).unwrap().has_losses));
+        let held = held(|| assert!(esker::tools::repair(dir.path(), options).unwrap().has_losses));
         println!("{format}: {held} bytes");
         assert!(held < BUDGET, "{format}: {held} bytes");
         assert!(Db::open(dir.path()).unwrap().range(..).count() > PAIRS - 50);

@@ -5,8 +5,10 @@ use crate::plan::{MachinePlan, Plan};
 use crate::random::Random;
 use crate::workload::KEYSPACE;
 use crate::world::ScheduledEvent;
+use esker::env::Env as _;
 use esker::testing::SimEnv;
-use esker::{Commit, Env as _, RepairOptions, Slice};
+use esker::tools::RepairOptions;
+use esker::{Commit, Slice};
 use esker_cluster::causality::{Periods, VectorClock};
 use esker_cluster::formation::{kept, kept_decisions};
 use esker_cluster::ring::Token;
@@ -362,7 +364,7 @@ impl Machine {
         let mut lost: Vec<String> = files.filter(|_| random.chance(500)).collect();
         lost.retain(|path| self.env.remove_file(path.as_ref()).is_ok());
         let options = RepairOptions::new().env(Arc::new(self.env.clone()));
-        esker::repair(STORE, options).map_err(|error| error.to_string())?;
+        esker::tools::repair(STORE, options).map_err(|error| error.to_string())?;
         self.repaired = true;
         Ok(lost)
     }

@@ -1,12 +1,13 @@
 //! A keyspace that is filled with long values writes them once: its flushes adopt the log's segments as value
 //! tables.
 
+use esker::changes::ChangeKind;
+use esker::env::Env;
+use esker::options::{ByLevel, Compression};
 use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
-use esker::{
-    ByLevel, ChangeKind, Compression, Db, Durability, Env, InspectOptions, KeyspaceOptions, Readable,
-    RepairOptions, Writable, WriteBatch,
-};
+use esker::tools::{InspectOptions, RepairOptions};
+use esker::{Db, Durability, KeyspaceOptions, Readable, Writable, WriteBatch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,8 +81,9 @@ impl Store {
         assert!(self.db.verify().unwrap().is_intact());
     }
 
-    fn repair(&mut self) -> esker::RepairReport {
-        let report = esker::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
+    fn repair(&mut self) -> esker::tools::RepairReport {
+        let report =
+            esker::tools::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
         self.db = open(&self.env);
         report
     }
@@ -161,12 +163,11 @@ fn a_segment_of_overwritten_values_is_not_adopted() {
 }
 
 #[test]
-fn shorter_values_leave_the_log_as_older_releases_know_it() {
+fn shorter_values_are_not_adopted() {
     let store = Store::new();
     (0..KEYS).for_each(|number| store.db.put(number.to_be_bytes(), [7; 8000]).unwrap());
-    for (path, _) in store.env.files().iter().filter(|(path, _)| path.ends_with(".wal")) {
-        assert_eq!(store.env.read_file(path).unwrap()[16..20], [0; 4], "the incompatible features of {path}");
-    }
+    store.db.flush().unwrap();
+    assert!(store.adopted().is_empty());
 }
 
 #[test]
@@ -233,7 +234,7 @@ fn inspection_shows_an_adopted_segment_as_a_table() {
     let inspect = |name: &str| {
         let (path, mut text) = (dir.path().join(name), String::new());
         std::fs::write(&path, &store.adopted()[0].1).unwrap();
-        esker::inspect(&path, InspectOptions::new(), &mut |said| text += &said.to_string()).unwrap();
+        esker::tools::inspect(&path, InspectOptions::new(), &mut |said| text += &said.to_string()).unwrap();
         text
     };
     assert!(inspect("000099.sst").contains("of the log; its index begins at"));

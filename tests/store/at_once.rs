@@ -1,7 +1,8 @@
 //! All operations that change the files of a store, on several threads at once: writes, ingests, creation and
 //! drop of keyspaces, flushes, compactions, verifications, checkpoints, and finally the close.
 
-use esker::{CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, WriteBatch};
+use esker::options::CompactionStrategy;
+use esker::{Db, Durability, Error, Keyspace, KeyspaceOptions, Writable, WriteBatch};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -56,7 +57,7 @@ fn key(who: &str, i: u64) -> String {
 
 fn write(db: &Db, keyspace: &Keyspace, i: u64) -> Result<(), Error> {
     let mut batch = WriteBatch::new();
-    keyspace.put_to(&mut batch, key("w", i), [i as u8; 300]);
+    batch.keyspace(&keyspace).put(key("w", i), [i as u8; 300]).unwrap();
     let synced = i.is_multiple_of(64) && keyspace.name() != "unlogged";
     done(db.write(batch, if synced { Durability::Synced } else { Durability::Buffered }), "write").map(drop)
 }

@@ -1,7 +1,8 @@
 //! Checkpoints: which directories they replace, which files they need, and which writes they have.
 
+use esker::env::Env;
 use esker::testing::SimEnv;
-use esker::{Db, Env, Error, KeyspaceOptions};
+use esker::{Db, Error, KeyspaceOptions};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -79,9 +80,9 @@ fn writes_to_a_keyspace_without_a_log_while_the_store_is_closed_are_kept() {
     let writer = late.clone();
     // At this event, `close` has flushed the keyspace once. The write comes after that flush, and before
     // `close` stops writers.
-    let listener = move |event: &esker::Event| {
+    let listener = move |event: &esker::stats::Event| {
         let writer = match event {
-            esker::Event::FlushEnd { .. } => writer.lock().unwrap().take(),
+            esker::stats::Event::FlushEnd { .. } => writer.lock().unwrap().take(),
             _ => None,
         };
         if let Some(keyspace) = writer {

@@ -4,8 +4,9 @@ use crate::ordered_key as key;
 use esker::hooks::{CompactionFilter, FilterDecision};
 use esker::options::{ByLevel, CompactionStrategy, Compression};
 use esker::random::Random;
+use esker::stats::Event;
 use esker::testing::SimEnv;
-use esker::{Db, Error, Event, KeyspaceOptions};
+use esker::{Db, Error, KeyspaceOptions};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -200,7 +201,7 @@ fn a_stuck_compaction_keeps_no_long_values_of_other_keys_on_disk() {
         arrival.recv().unwrap();
         db.delete_range("y".."zz").unwrap();
         db.flush().unwrap();
-        let free = || esker::Env::free_space(&env, "/db".as_ref()).unwrap();
+        let free = || esker::env::Env::free_space(&env, "/db".as_ref()).unwrap();
         let before = free();
         while db.step_background().unwrap() {}
         assert!(free() > before + LONG as u64 / 2);
@@ -255,8 +256,8 @@ fn a_flush_ends_though_writers_go_on() {
     let store: Arc<std::sync::Mutex<Option<Db>>> = Arc::default();
     let written_to = store.clone();
     // During each flush, another memtable fills.
-    let listener = move |event: &esker::Event| {
-        if let esker::Event::FlushEnd { .. } = event
+    let listener = move |event: &esker::stats::Event| {
+        if let esker::stats::Event::FlushEnd { .. } = event
             && let Some(db) = &*written_to.lock().unwrap()
             && db.seqno() < ROUNDS
         {

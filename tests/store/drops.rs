@@ -1,7 +1,7 @@
 //! Keyspaces that are dropped while other operations run.
 
 use esker::testing::{CrashMode, SimEnv};
-use esker::{Db, Durability, Error, KeyspaceOptions, WriteBatch};
+use esker::{Db, Durability, Error, KeyspaceOptions, Writable, WriteBatch};
 use std::sync::{Arc, mpsc};
 
 fn open(env: &SimEnv) -> Db {
@@ -14,7 +14,7 @@ fn a_drop_does_not_survive_what_was_written_before_it() {
     let db = open(&env);
     let old = db.create_keyspace("old", KeyspaceOptions::new()).unwrap();
     let mut batch = WriteBatch::new();
-    old.put_to(&mut batch, "k", "v");
+    batch.keyspace(&old).put("k", "v").unwrap();
     db.write(batch, Durability::Synced).unwrap();
     let mut moved = WriteBatch::new();
     moved.put("k", old.get("k").unwrap().unwrap());
@@ -73,7 +73,8 @@ fn ingests_and_drops_on_threads_leave_the_store_writable() {
 #[test]
 fn ingests_at_once_are_in_one_order() {
     let dir = tempfile::tempdir().unwrap();
-    let many = esker::CompactionStrategy::Leveled { l0_trigger: 1000, ratio: 4, table_bytes: 1 << 20 };
+    let many =
+        esker::options::CompactionStrategy::Leveled { l0_trigger: 1000, ratio: 4, table_bytes: 1 << 20 };
     let options = KeyspaceOptions::new().compaction(many);
     let db = Db::builder().keyspace_defaults(options).open(dir.path()).unwrap();
     std::thread::scope(|scope| {
@@ -124,17 +125,16 @@ fn refused_batches_are_not_counted() {
     let db = Db::open(dir.path()).unwrap();
     let gone = db.create_keyspace("gone", KeyspaceOptions::new()).unwrap();
     let unlogged = db.create_keyspace("unlogged", KeyspaceOptions::new().log(false)).unwrap();
+    let mut stale = WriteBatch::new();
+    stale.put("k", [1; 1000]).keyspace(&gone).put("k", [1; 1000]).unwrap();
     db.drop_keyspace("gone").unwrap();
     let before = db.stats().memtable_bytes;
     for _ in 0..50 {
-        let mut batch = WriteBatch::new();
-        batch.put("k", [1; 1000]);
-        gone.put_to(&mut batch, "k", [1; 1000]);
-        assert!(matches!(db.write(batch, Durability::Buffered), Err(Error::NoSuchKeyspace { .. })));
+        assert!(matches!(db.write(stale.clone(), Durability::Buffered), Err(Error::NoSuchKeyspace { .. })));
         for keys in [["a", "a"], ["a", "b"]] {
             let mut batch = WriteBatch::new();
             for key in keys {
-                unlogged.put_to(&mut batch, key, [1; 1000]);
+                batch.keyspace(&unlogged).put(key, [1; 1000]).unwrap();
             }
             assert!(matches!(db.write(batch, Durability::Synced), Err(Error::Invalid { .. })));
         }

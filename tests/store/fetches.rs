@@ -1,7 +1,8 @@
 //! Gets that do not block their caller.
 
 use crate::{noise, ordered_key as key};
-use esker::{ByLevel, Db, Error, KeyspaceOptions, TableIo};
+use esker::options::{ByLevel, TableIo};
+use esker::{Db, Error, KeyspaceOptions};
 use esker_tests::block_on;
 use std::path::Path;
 

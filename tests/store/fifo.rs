@@ -1,9 +1,9 @@
 //! A FIFO limit keeps the newest entries, and at least three quarters of its size.
 
 use super::{key, noise, ordered_key};
-use esker::options::FifoTables;
+use esker::options::{ByLevel, CompactionStrategy, Compression, FifoTables};
 use esker::testing::SimEnv;
-use esker::{ByLevel, CompactionStrategy, Compression, Db, KeyspaceOptions};
+use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -2,11 +2,12 @@
 
 use super::key;
 use super::noise;
+use esker::hooks::{Fold, Folded, Shadow};
+use esker::memory::Eviction;
 use esker::operator::{Append, Counter, MergeOperator};
-use esker::{
-    CompactionStrategy, Db, Durability, Error, Event, Eviction, Fold, Folded, Keyspace, KeyspaceOptions,
-    Shadow, WriteBatch, WriteOptions,
-};
+use esker::options::CompactionStrategy;
+use esker::stats::Event;
+use esker::{Db, Durability, Error, Keyspace, KeyspaceOptions, Writable, WriteBatch, WriteOptions};
 #[cfg(target_os = "linux")]
 use esker_test_depth::by_depth;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,13 +47,14 @@ fn write_something(db: &Db, model: &mut Map, step: u64) {
         let (last, new) = match random(n + 2) % 40 {
             0 => {
                 let end = (number + 20).to_be_bytes();
-                tx.delete_range(&key[..]..&end[..]).map(|()| batch.delete_range(&key, end)).unwrap();
+                tx.delete_range(&key[..]..&end[..]).unwrap();
+                batch.keyspace(&db).delete_range(&key[..]..&end[..]).unwrap();
                 (number + 19, None)
             }
             1..5 => tx.delete(&key).map(|()| batch.delete(&key)).map(|_| (number, None)).unwrap(),
             5..25 => {
                 tx.put_expiring(&key, &value, HOUR).unwrap();
-                db.put_expiring_to(&mut batch, &key, &value, HOUR);
+                batch.keyspace(&db).put_expiring(&key, &value, HOUR).unwrap();
                 (number, Some(value))
             }
             _ => {
@@ -131,7 +133,7 @@ fn a_full_store_refuses_only_what_needs_more_room() {
     assert!(matches!(db.ingest(|writer| writer.put("a", "")), Err(Error::Full { .. })));
     assert_eq!(contents(&db).len(), 10);
     db.put(key(0), [2; 1000]).unwrap();
-    db.delete_with(key(1), WriteOptions::default().no_stall(true)).unwrap();
+    db.with(WriteOptions::default().no_stall(true)).delete(key(1)).unwrap();
     db.put_expiring(key(10), [3; 1000], SystemTime::UNIX_EPOCH).unwrap();
     db.ingest(|writer| writer.put(key(11), [4; 1000])).unwrap();
     assert_eq!((used(&db), db.memory_usage().unwrap().expired, db.stats().expired), (11_440, 1, 1));
@@ -317,7 +319,7 @@ fn a_write_that_must_not_wait_does_not_run_ahead_of_compactions() {
         db.put(key(i), noise(i, 160_000)).unwrap();
         has_flushed.recv().unwrap();
     }
-    let hurried = db.put_with("k", "", WriteOptions::default().no_stall(true));
+    let hurried = db.with(WriteOptions::default().no_stall(true)).put("k", "");
     drop(go_on);
     assert!(matches!(hurried, Err(Error::Busy { .. })), "{hurried:?}");
     db.put("k", "").unwrap();

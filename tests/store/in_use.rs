@@ -1,9 +1,11 @@
 //! Reads shape the tree while writes go on. No store gets idle by its clock, so no rule for rest helps.
 
 use crate::{noise, ordered_key};
+use esker::options::TableIo;
 use esker::random::Random;
+use esker::stats::Event;
 use esker::testing::{Op, SimEnv};
-use esker::{Db, Durability, Event, Slice, TableIo, Writable as _, WriteBatch, WriteOptions};
+use esker::{Db, Durability, Slice, Writable as _, WriteBatch, WriteOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -46,11 +48,11 @@ impl Rows {
         let mut batch = WriteBatch::new();
         for key in rows.into_iter().map(ordered_key) {
             if self.random.below(5) == 0 {
-                self.db.delete_to(&mut batch, key);
+                batch.keyspace(&self.db).delete(key).unwrap();
                 self.model.remove(&key);
             } else {
                 let value = noise(self.random.below(u64::MAX), VALUE);
-                self.db.put_to(&mut batch, key, &value);
+                batch.keyspace(&self.db).put(key, &value).unwrap();
                 self.model.insert(key, value);
             }
         }

@@ -3,7 +3,7 @@
 
 use esker::operator::Counter;
 use esker::testing::SimEnv;
-use esker::{Db, Error, Keyspace, KeyspaceOptions, Transaction};
+use esker::{Db, Error, Keyspace, KeyspaceOptions, Readable, Transaction, Writable};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ fn a_transaction_sees_a_lease_that_was_renewed_after_its_first_read() {
         tx.get("job").and(leases.put("lease", "alan")).unwrap();
         env.advance(2 * SECOND);
         leases.compact(..).unwrap();
-        assert_eq!(tx.get_in(leases, "lease").unwrap().unwrap(), "ada");
-        assert_eq!(tx.range_in(leases, ..).count(), 1);
+        assert_eq!(tx.keyspace(leases).get("lease").unwrap().unwrap(), "ada");
+        assert_eq!(tx.keyspace(leases).range(..).count(), 1);
     });
 }
 
@@ -43,20 +43,20 @@ fn a_transaction_sees_a_lease_that_was_renewed_after_its_first_read() {
 fn an_expiry_conflicts_once_another_transaction_has_acted_on_it() {
     type Other = fn(&Transaction, &Keyspace) -> esker::Result<()>;
     let others: [(Other, bool); 5] = [
-        (|tx, leases| tx.get_in(leases, "lease").map(drop), false),
-        (|tx, leases| tx.get_in(leases, "other").and(tx.put("failed", "")), false),
-        (|tx, leases| tx.get_in(leases, "lease").and(tx.put("failed", "")), true),
-        (|tx, leases| tx.put("holders", tx.range_in(leases, ..).count().to_string()), true),
-        (|tx, leases| tx.put_in(leases, "lease", "alan"), true),
+        (|tx, leases| tx.keyspace(leases).get("lease").map(drop), false),
+        (|tx, leases| tx.keyspace(leases).get("other").and(tx.put("failed", "")), false),
+        (|tx, leases| tx.keyspace(leases).get("lease").and(tx.put("failed", "")), true),
+        (|tx, leases| tx.put("holders", tx.keyspace(leases).range(..).count().to_string()), true),
+        (|tx, leases| tx.keyspace(leases).put("lease", "alan"), true),
     ];
     for (other, conflicts) in others {
         for reads_late in [false, true] {
             with_lease(|env, db, leases| {
                 let worker = db.begin();
-                worker.get_in(leases, if reads_late { "start" } else { "lease" }).unwrap();
+                worker.keyspace(leases).get(if reads_late { "start" } else { "lease" }).unwrap();
                 env.advance(2 * SECOND);
                 db.transaction(|tx| other(tx, leases)).and(leases.compact(..)).unwrap();
-                assert!(worker.get_in(leases, "lease").unwrap().is_some());
+                assert!(worker.keyspace(leases).get("lease").unwrap().is_some());
                 assert_eq!(is_conflict(worker.put("result", "").and(worker.commit())), conflicts);
             });
         }
@@ -68,17 +68,17 @@ fn a_lock_moves_the_instant_only_as_far_as_the_reads_allow() {
     with_lease(|env, db, leases| {
         let (idle, reader, misled) = (db.begin(), db.begin(), db.begin());
         db.put_expiring("brief", "", SECOND / 2).unwrap();
-        idle.get("job").and(reader.get_in(leases, "lease")).and(misled.get("brief")).unwrap();
+        idle.get("job").and(reader.keyspace(leases).get("lease")).and(misled.get("brief")).unwrap();
         env.advance(2 * SECOND);
-        assert_eq!(idle.get_for_update_in(leases, "lease").unwrap(), None);
+        assert_eq!(idle.keyspace(leases).get_for_update("lease").unwrap(), None);
         drop(idle);
         leases.compact(..).unwrap();
-        assert!(reader.get_for_update_in(leases, "lease").unwrap().is_some());
+        assert!(reader.keyspace(leases).get_for_update("lease").unwrap().is_some());
         reader.put("result", "").and(reader.commit()).unwrap();
         // The lock shows a write that followed from the expiry, together with the lease.
-        db.transaction(|tx| tx.get_in(leases, "lease").and(tx.put("failed", ""))).unwrap();
+        db.transaction(|tx| tx.keyspace(leases).get("lease").and(tx.put("failed", ""))).unwrap();
         assert!(misled.get_for_update("failed").unwrap().is_some());
-        assert!(misled.get_in(leases, "lease").unwrap().is_some());
+        assert!(misled.keyspace(leases).get("lease").unwrap().is_some());
         assert!(is_conflict(misled.commit()));
     });
 }
@@ -105,8 +105,8 @@ fn a_transaction_has_read_the_value_that_expires_under_operands() {
         env.advance(2 * SECOND);
         tx.lock("other").unwrap();
         assert_eq!(count(&tx), Some(15));
-        db.transaction(|other| other.put_in(&log, "seen", other.get("count")?.unwrap())).unwrap();
-        assert!(is_conflict(tx.put_in(&log, "result", "").and(tx.commit())));
+        db.transaction(|other| other.keyspace(&log).put("seen", other.get("count")?.unwrap())).unwrap();
+        assert!(is_conflict(tx.keyspace(&log).put("result", "").and(tx.commit())));
     }
 }
 

@@ -1,12 +1,11 @@
 //! Many keyspaces in one store share the fixed costs of a flush. A keyspace has the options that its program
 //! states.
 
+use esker::hooks::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
 use esker::operator::Counter;
+use esker::options::CompactionStrategy;
 use esker::testing::{Op, SimEnv};
-use esker::{
-    CompactionFilter, CompactionStrategy, Db, Durability, Error, FilterDecision, Fold, Folded,
-    KeyspaceOptions, Shadow, WriteBatch,
-};
+use esker::{Db, Durability, Error, KeyspaceOptions, Writable, WriteBatch};
 use esker_tests::collected::Everything;
 use esker_tests::hooks::Carry;
 use std::sync::Arc;
@@ -31,8 +30,8 @@ fn small_memtables_are_flushed_together() {
         let tenant = |n: u64| &tenants[(n * 77 % KEYSPACES) as usize];
         if i % 100 == 0 {
             let mut batch = WriteBatch::new();
-            tenant(i).put_to(&mut batch, i.to_be_bytes(), [b'.'; 100]);
-            tenant(i + 1).put_to(&mut batch, i.to_be_bytes(), [b'.'; 100]);
+            batch.keyspace(&tenant(i)).put(i.to_be_bytes(), [b'.'; 100]).unwrap();
+            batch.keyspace(&tenant(i + 1)).put(i.to_be_bytes(), [b'.'; 100]).unwrap();
             db.write(batch, Durability::Buffered).unwrap();
         } else {
             tenant(i).put(i.to_be_bytes(), [b'.'; 100]).unwrap();

@@ -1,13 +1,14 @@
 //! Long values lie in value tables. They are written once, their space comes back, and every feature sees
 //! them whole.
 
+use esker::env::Env;
+use esker::hooks::{CompactionFilter, FilterDecision};
 use esker::operator::Append;
+use esker::options::{ByLevel, CompactionStrategy, Compression};
 use esker::random::Random;
 use esker::testing::SimEnv;
-use esker::{
-    Backups, ByLevel, CompactionFilter, CompactionStrategy, Compression, Db, Env, Error, FilterDecision,
-    KeyspaceOptions, Readable, RepairOptions,
-};
+use esker::tools::{Backups, RepairOptions};
+use esker::{Db, Error, KeyspaceOptions, ReadOptions, Readable};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,9 +112,10 @@ impl Store {
         (path, key.clone())
     }
 
-    fn repair(&mut self) -> esker::RepairReport {
+    fn repair(&mut self) -> esker::tools::RepairReport {
         self.db.clone().close().unwrap();
-        let report = esker::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
+        let report =
+            esker::tools::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
         self.db = open(&self.env, "store", KeyspaceOptions::new());
         assert!(self.db.verify().unwrap().is_intact());
         report
@@ -403,7 +405,11 @@ fn compactions_go_on_around_a_damaged_value_table_until_it_is_given_up() {
             && key <= table.last_key
     );
     assert!(store.db.get(&key).is_err() && store.table_bytes() < LIVE * 13 / 10);
-    let readable = store.db.snapshot().readable_in(&store.db, ..).map(|pair| pair.unwrap().0.to_vec());
+    let readable = store
+        .db
+        .with(ReadOptions::new().snapshot(&store.db.snapshot()).skip_damaged(true))
+        .range(..)
+        .map(|pair| pair.unwrap().0.to_vec());
     assert!(readable.eq(store.content.keys().filter(|other| **other != key).cloned()));
     store.db.give_up_unreadable(table.number);
     store.work();

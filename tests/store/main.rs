@@ -19,7 +19,6 @@ mod fetches;
 mod fifo;
 #[cfg(unix)]
 mod forks;
-mod going_back;
 mod hot_pairs;
 mod in_memory;
 mod in_use;
@@ -44,9 +43,12 @@ mod transactions;
 mod typed;
 mod whole_keyspace;
 
+use esker::hooks::View;
+use esker::options::{ByLevel, CompactionStrategy, Compression, TableIo};
+use esker::stats::Event;
 use esker::{
-    ByLevel, Commit, CompactionStrategy, Compression, Cursor, Db, Durability, Error, Event, Keyspace,
-    KeyspaceOptions, Range, ReadOptions, Slice, Snapshot, TableIo, View, WriteBatch, WriteOptions,
+    Commit, Cursor, Db, Durability, Error, Keyspace, KeyspaceOptions, Range, ReadOptions, Readable, Slice,
+    Snapshot, Writable, WriteBatch, WriteOptions,
 };
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
@@ -87,7 +89,7 @@ fn everything_goes_from_thread_to_thread() {
     moves::<Cursor>();
     moves::<Range>();
     moves::<esker::Transaction>();
-    moves::<esker::CommitFuture>();
+    moves::<esker::scope::CommitFuture>();
 }
 
 #[test]
@@ -156,7 +158,7 @@ fn many_writers_share_their_syncs() {
             let db = &db;
             scope.spawn(move || {
                 for i in 0..puts {
-                    db.put_with(key(t * puts + i), "v", WriteOptions::new(Durability::Synced)).unwrap();
+                    db.with(WriteOptions::new(Durability::Synced)).put(key(t * puts + i), "v").unwrap();
                 }
             });
         }
@@ -329,7 +331,7 @@ fn a_keyspace_without_a_log_is_kept_by_a_clean_close() {
         let db = Db::open(dir.path()).unwrap();
         let bulk = db.create_keyspace("bulk", KeyspaceOptions::new().log(false)).unwrap();
         bulk.put("a", "1").unwrap();
-        let synced = bulk.put_with("b", "2", WriteOptions::new(Durability::Synced));
+        let synced = bulk.with(WriteOptions::new(Durability::Synced)).put("b", "2");
         assert!(matches!(synced, Err(Error::Invalid { option: "durability", .. })));
         bulk.flush().unwrap();
         bulk.put("c", "3").unwrap();
@@ -381,9 +383,9 @@ fn options_that_cannot_work_are_refused_by_name() {
     let other_dir = tempfile::tempdir().unwrap();
     let other = Db::open(other_dir.path()).unwrap();
     let strange = other.snapshot();
-    assert!(matches!(db.get_with("k", &ReadOptions::new().snapshot(&strange)), Err(Error::Invalid { .. })));
+    assert!(matches!(db.with(ReadOptions::new().snapshot(&strange)).get("k"), Err(Error::Invalid { .. })));
     let mut batch = WriteBatch::new();
-    other.put_to(&mut batch, "k", "v");
+    batch.keyspace(&other).put("k", "v").unwrap();
     assert!(matches!(db.write(batch, Durability::Buffered), Err(Error::Invalid { .. })));
 }
 
@@ -434,7 +436,8 @@ fn a_range_delete_over_much_of_a_memtable_does_not_share_it() {
 fn everything_goes_to_other_threads() {
     fn both<T: Send + Sync>() {}
     both::<(Db, esker::Keyspace, esker::Builder, KeyspaceOptions, WriteBatch)>();
-    both::<(esker::WriteOptions, ReadOptions, esker::Commit, esker::Snapshot, esker::View)>();
-    both::<(esker::Cursor, esker::Range, esker::Unflushed, esker::Slice, Error)>();
-    both::<(esker::Stats, esker::VerifyReport, esker::RepairReport, esker::Event)>();
+    both::<(esker::WriteOptions, ReadOptions, esker::Commit, esker::Snapshot, esker::hooks::View)>();
+    both::<(esker::Cursor, esker::Range, esker::hooks::Unflushed, esker::Slice, Error)>();
+    both::<(esker::stats::Stats, esker::tools::VerifyReport, esker::tools::RepairReport, esker::stats::Event)>(
+    );
 }

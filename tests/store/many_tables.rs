@@ -1,8 +1,10 @@
 //! Stores with more tables than a process may keep open.
 
 use super::{noise, ordered_key};
+use esker::options::{CompactionStrategy, TableIo};
 use esker::testing::SimEnv;
-use esker::{Builder, CompactionStrategy, Db, Error, KeyspaceOptions, RepairOptions, TableIo, Writable};
+use esker::tools::RepairOptions;
+use esker::{Builder, Db, Error, KeyspaceOptions, Readable, Writable};
 use std::sync::Arc;
 
 const PAIRS: u64 = 400;
@@ -63,7 +65,9 @@ fn the_stores_of_a_process_share_one_quota() {
         assert!(env.descriptors() <= before + OPEN);
         assert_eq!(stores.iter().map(|db| db.stats().open_tables).sum::<u64>(), 2 * OPEN as u64);
         drop(stores);
-        assert!(esker::repair("a", RepairOptions::new().env(Arc::new(env.clone()))).unwrap().is_intact());
+        assert!(
+            esker::tools::repair("a", RepairOptions::new().env(Arc::new(env.clone()))).unwrap().is_intact()
+        );
         assert_eq!(env.descriptors(), 0);
     }
 }
@@ -75,7 +79,7 @@ fn a_hot_table_stays_open_while_others_pass() {
     scan(db.range(..)).unwrap();
     let calls_of_get = |n| {
         let before = env.calls();
-        db.get_with(ordered_key(n), &esker::ReadOptions::default().verify(true)).unwrap().unwrap();
+        db.with(esker::ReadOptions::default().verify(true)).get(ordered_key(n)).unwrap().unwrap();
         env.calls() - before
     };
     let (cold, hot) = (calls_of_get(PAIRS / 2), calls_of_get(PAIRS / 2));

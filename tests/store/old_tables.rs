@@ -1,7 +1,9 @@
 //! Tables that are older than the collector of their keyspace are rewritten once, in the background.
 
+use esker::hooks::{Collector, CollectorFactory};
+use esker::options::CompactionStrategy;
 use esker::testing::SimEnv;
-use esker::{Collector, CollectorFactory, CompactionStrategy, Db, KeyspaceOptions};
+use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -2,8 +2,9 @@
 //! reads take.
 
 use esker::operator::{Append, Counter, MergeOperator, Set};
+use esker::options::{ByLevel, Compression};
 use esker::testing::SimEnv;
-use esker::{ByLevel, Compression, Db, Error, Keyspace, KeyspaceOptions};
+use esker::{Db, Error, Keyspace, KeyspaceOptions, Readable, Writable};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -136,9 +137,9 @@ fn readers_that_are_behind_and_readers_of_their_own_operands_take_linear_work_to
         let behind = db.snapshot();
         (0..20).for_each(|_| merged.merge("k", Counter::encode(1)).unwrap());
         assert_eq!(count(&merged, "k"), Some(20 * n + 20));
-        assert_eq!(behind.get_in(&merged, "k").unwrap().and_then(Counter::decode).unwrap_or(0), 20 * n);
-        long.merge_in(&merged, "own", Counter::encode(1)).unwrap();
-        assert_eq!(long.get_in(&merged, "own").unwrap().and_then(Counter::decode), Some(n + 1));
+        assert_eq!(behind.keyspace(&merged).get("k").unwrap().and_then(Counter::decode).unwrap_or(0), 20 * n);
+        long.keyspace(&merged).merge("own", Counter::encode(1)).unwrap();
+        assert_eq!(long.keyspace(&merged).get("own").unwrap().and_then(Counter::decode), Some(n + 1));
     }
     assert!(own.0.load(Relaxed) < 500 * 50);
 }
@@ -163,8 +164,8 @@ fn a_repair_takes_the_operands_of_a_lost_table_from_the_log_and_counts_none_twic
             .filter(|(path, _)| !with_manifest && (path.contains("MANIFEST") || path.ends_with(".mirror")));
         manifests
             .chain([&tables[lost]])
-            .for_each(|(path, _)| esker::Env::remove_file(&env, path.as_ref()).unwrap());
-        esker::repair("store", esker::RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
+            .for_each(|(path, _)| esker::env::Env::remove_file(&env, path.as_ref()).unwrap());
+        esker::tools::repair("store", esker::tools::RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
         let merged = open(&env).keyspace("merged").unwrap();
         assert_eq!(count(&merged, "k"), Some(112), "table {lost}, with the MANIFEST: {with_manifest}");
         merged.compact(..).unwrap();
@@ -229,7 +230,7 @@ fn a_flush_leaves_no_long_chain_of_operands_above_a_short_value() {
     let ((), snapshot, ()) = (add(), db.snapshot(), add());
     merged.flush().unwrap();
     assert_eq!((count(&merged, "k"), entries(&merged)), (Some(2007), 3));
-    assert_eq!(snapshot.get_in(&merged, "k").unwrap().and_then(Counter::decode), Some(1007));
+    assert_eq!(snapshot.keyspace(&merged).get("k").unwrap().and_then(Counter::decode), Some(1007));
 }
 
 #[test]

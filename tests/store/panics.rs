@@ -2,12 +2,13 @@
 //! on a background thread. It must also go on, because the data that caused a panic is still there at the
 //! next opening.
 
-use esker::operator::{Append, MergeOperator};
-use esker::testing::SimEnv;
-use esker::{
-    Collector, CollectorFactory, CompactionFilter, Db, Durability, EntryCount, Error, Event, FilterDecision,
-    Fold, Folded, KeyspaceOptions, MAX_VALUE_LEN, Shadow, WriteBatch, WriteOptions,
+use esker::hooks::{
+    Collector, CollectorFactory, CompactionFilter, EntryCount, FilterDecision, Fold, Folded, Shadow,
 };
+use esker::operator::{Append, MergeOperator};
+use esker::stats::Event;
+use esker::testing::SimEnv;
+use esker::{Db, Durability, Error, KeyspaceOptions, MAX_VALUE_LEN, WriteBatch, WriteOptions};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 

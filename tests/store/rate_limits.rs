@@ -2,9 +2,10 @@
 //! may have ended.
 
 use super::{key, noise};
+use esker::env::Background;
 use esker::memory::{Pool, RateLimit};
 use esker::testing::SimEnv;
-use esker::{Background, Builder, Db, Error};
+use esker::{Builder, Db, Error};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,9 @@
 //! Disk space and memory that the store gives back, and the block cache, which a long scan must leave to
 //! other reads.
 
+use esker::options::{ByLevel, CompactionStrategy, Compression};
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{ByLevel, CompactionStrategy, Compression, Db, Durability, KeyspaceOptions, WriteBatch};
+use esker::{Db, Durability, KeyspaceOptions, WriteBatch};
 use std::path::Path;
 use std::sync::Arc;
 

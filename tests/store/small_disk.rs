@@ -1,8 +1,9 @@
 //! A store on a disk that it can fill: dead space is freed in time, and deletes always get it out again.
 
 use super::{key, noise};
+use esker::options::CompactionStrategy;
 use esker::testing::SimEnv;
-use esker::{CompactionStrategy, Db, Error, KeyspaceOptions, Readable, Writable, WriteOptions};
+use esker::{Db, Error, KeyspaceOptions, Readable, Writable, WriteOptions};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,7 +116,7 @@ fn the_error_names_what_keeps_deleted_pairs_and_nothing_is_rewritten_for_it() {
         let error = db.put("more", noise(0, 500_000)).unwrap_err();
         assert!(error.is_out_of_space() && error.to_string().contains(keeper), "{error}");
         assert_eq!(db.stats().compaction_bytes, before, "{keeper}");
-        drop((held, esker::Env::remove_dir_all(&env, "/copy".as_ref())));
+        drop((held, esker::env::Env::remove_dir_all(&env, "/copy".as_ref())));
         db.put("more", noise(0, 500_000)).unwrap();
     }
 }
@@ -211,7 +212,7 @@ fn a_store_with_nothing_to_spare_needs_only_a_few_blocks() {
 
 #[test]
 fn long_writes_of_many_threads_leave_the_reserve() {
-    let env = disk_of(DISK).with_background(esker::Background::Threads);
+    let env = disk_of(DISK).with_background(esker::env::Background::Threads);
     let db = &on(&env).open("/db").unwrap();
     let barrier = &std::sync::Barrier::new(8);
     std::thread::scope(|scope| {

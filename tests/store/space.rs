@@ -1,8 +1,10 @@
 //! An idle store frees the space of deleted data, and then writes nothing more. The clock is simulated.
 
+use esker::env::Background;
+use esker::options::CompactionStrategy;
 use esker::random::Random;
 use esker::testing::SimEnv;
-use esker::{Background, CompactionStrategy, Db, KeyspaceOptions};
+use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -220,7 +222,7 @@ fn seeks_that_meet_several_runs_get_them_compacted() {
     let env = SimEnv::new();
     let db = open(&env, CompactionStrategy::default());
     // Tables of pointers would be compacted without any seek.
-    db.set_options(KeyspaceOptions::new().format(esker::ByLevel::all("block".to_owned()))).unwrap();
+    db.set_options(KeyspaceOptions::new().format(esker::options::ByLevel::all("block".to_owned()))).unwrap();
     fill(&db, 1);
     db.compact(..).unwrap();
     for key in [0u32, KEYS - 1] {

@@ -3,7 +3,8 @@
 
 use esker::testing::{SimEnv, steps};
 use esker::{
-    Atomic, Db, Durability, Error, Isolation, KeyspaceOptions, TransactionOptions, WriteBatch, WriteOptions,
+    Atomic, Db, Durability, Error, Isolation, KeyspaceOptions, Readable, TransactionOptions, Writable,
+    WriteBatch, WriteOptions,
 };
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Barrier};
@@ -154,8 +155,11 @@ fn a_refused_write_leaves_the_rest_of_the_transaction() {
     tx.put("kept", "").unwrap();
     assert!(matches!(tx.put(vec![0; 70_000], ""), Err(Error::KeyTooLong { .. })));
     assert!(matches!(tx.merge("k", ""), Err(Error::Invalid { option: "merge", .. })));
-    assert!(matches!(tx.put_in(&other, "k", ""), Err(Error::Invalid { option: "keyspace", .. })));
-    assert!(matches!(tx.range_in(&other, ..).next(), Some(Err(Error::Invalid { option: "keyspace", .. }))));
+    assert!(matches!(tx.keyspace(&other).put("k", ""), Err(Error::Invalid { option: "keyspace", .. })));
+    assert!(matches!(
+        tx.keyspace(&other).range(..).next(),
+        Some(Err(Error::Invalid { option: "keyspace", .. }))
+    ));
     tx.commit().unwrap();
     assert_eq!(db.range(..).map(|pair| pair.unwrap().0).collect::<Vec<_>>(), ["kept"]);
 }
@@ -330,7 +334,7 @@ fn writers_pass_a_long_commit_which_searches_once_and_misses_none_of_them() {
     const READS: u32 = 20_000;
     for meddles in [false, true] {
         let env = SimEnv::new();
-        let builder = Db::builder().env(Arc::new(env.clone())).table_io(esker::TableIo::Pread);
+        let builder = Db::builder().env(Arc::new(env.clone())).table_io(esker::options::TableIo::Pread);
         let (db, is_done) = (builder.open("store").unwrap(), AtomicBool::new(false));
         let tx = db.begin();
         (0..READS).for_each(|n| drop(tx.get((2 * n).to_be_bytes())));

@@ -3,10 +3,11 @@
 //! that was waited for may be lost.
 
 use crate::campaign::Campaign;
+use esker::env::{Background, Env};
 use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{Backups, ContinuousOptions, Until};
-use esker::{Background, Builder, Db, Env, Error, MIN_MEMORY_BUDGET};
+use esker::{Builder, Db, Error, MIN_MEMORY_BUDGET};
 use esker_test_depth::by_depth;
 use esker_tests::bucket::{SimBucket, Weather};
 use esker_tests::tally::Tally;

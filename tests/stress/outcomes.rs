@@ -9,9 +9,10 @@
 //! Each writer owns the keys under its prefix, and writes each once.
 
 use crate::campaign::Campaign;
+use esker::env::Background;
 use esker::random::Random;
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Atomic, Background, Builder, Db, Durability, Error, Readable, WriteBatch, WriteOptions};
+use esker::{Atomic, Builder, Db, Durability, Error, Readable, Writable, WriteBatch, WriteOptions};
 use esker_tests::block_on;
 use esker_tests::tally::Tally;
 use std::collections::BTreeSet;
@@ -72,7 +73,7 @@ impl Case {
         let longest = if random.index(20) == 0 { 40_000 } else { 600 };
         let (db, value) = (&self.db, vec![7; random.index(longest)]);
         match random.index(4) {
-            0 => db.put_with(key, value, options),
+            0 => db.with(options).put(key, value),
             1 => db.write_with(WriteBatch::new().delete(key).put(key, value), options),
             2 => db.with(options).insert_if_absent(key, value).map(|is_new| assert!(is_new)),
             _ => {

@@ -3,9 +3,10 @@
 //! without power losses. `ESKER_TRANSACTIONS=1000000` sets the number of transactions, which scales each
 //! test.
 
+use esker::env::Background;
 use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
-use esker::{Background, Db, Durability, Keyspace, Slice, Transaction, TransactionOptions};
+use esker::{Db, Durability, Keyspace, Readable, Slice, Transaction, TransactionOptions, Writable};
 use esker_test_depth::by_depth;
 use std::collections::HashMap;
 use std::ops::Range;
@@ -107,7 +108,7 @@ fn a_bank_keeps_its_sum() {
     let banks =
         |db: &Db| ["east", "west"].map(|name| db.keyspace_or_create(name, Default::default()).unwrap());
     let sum = |tx: &Transaction, banks: &[Keyspace]| -> esker::Result<i64> {
-        let balances = banks.iter().flat_map(|bank| tx.range_in(bank, ..));
+        let balances = banks.iter().flat_map(|bank| tx.keyspace(bank).range(..));
         balances.map(|pair| Ok(amount(Some(pair?.1))).inspect(|balance| assert!(*balance >= 0))).sum()
     };
     let start = |db: &Db| {
@@ -125,18 +126,18 @@ fn a_bank_keeps_its_sum() {
             }
             // A third of the transfers take locks, in any order. So they meet deadlocks, and writers without
             // locks.
-            let read = |(bank, account)| {
+            let read = |(bank, account): (&Keyspace, _)| {
                 if n.is_multiple_of(3) {
-                    tx.get_for_update_in(bank, account)
+                    tx.keyspace(bank).get_for_update(account)
                 } else {
-                    tx.get_in(bank, account)
+                    tx.keyspace(bank).get(account)
                 }
             };
             let balance = amount(read(from)?);
             let moved = balance.min(1 + random.index(60) as i64);
-            tx.put_in(from.0, from.1, (balance - moved).to_be_bytes())?;
+            tx.keyspace(from.0).put(from.1, (balance - moved).to_be_bytes())?;
             dawdle(random);
-            tx.put_in(to.0, to.1, (amount(read(to)?) + moved).to_be_bytes())?;
+            tx.keyspace(to.0).put(to.1, (amount(read(to)?) + moved).to_be_bytes())?;
             tx.put(n.to_be_bytes(), "receipt")
         });
         done.unwrap();

@@ -14,10 +14,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
         "Keyspace",
         "approximate_size compaction_due id keyspace_stats kind name operator_name options unreadable_tables view with",
     ),
-    (
-        "Keyspace",
-        "get_with get_expiring_with multi_get_with range_with prefix_with cursor_with cursor_within cursor_beside",
-    ),
+    ("Keyspace", "cursor_within cursor_beside"),
     ("Keyspace Scoped", "fetch"),
     ("Fetch", "if_ready"),
     ("Keyspace Typed", "contains_key first last multi_get"),
@@ -25,9 +22,8 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("Keyspace Typed Snapshot", "cursor iter keys"),
     ("Keyspace Typed Transaction", "get_expiring"),
     ("Typed", "approximate_len assume decode exact_prefix raw raw_range with"),
-    ("Snapshot", "cursor_in has_changed multi_get_in readable_in seqno"),
-    ("Snapshot Transaction", "get_in keyspace prefix_in range_in"),
-    ("Transaction", "get_expiring_in get_for_update_in lock_in"),
+    ("Snapshot", "has_changed seqno"),
+    ("Snapshot Transaction", "keyspace"),
     ("Transaction Scoped Typed", "get_for_update lock"),
     ("Typed IngestWriter WriteBatch", "is_empty len"),
     ("WriteBatch", "byte_len keyspace"),
@@ -58,10 +54,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
         "*",
     ),
     // Traits that the engine calls.
-    (
-        "AnyKeyspace AsKey Key Prefix PrefixRange Sealed Value Env DirLock ReadyPages SpareTime WritableFile",
-        "*",
-    ),
+    ("AnyKeyspace AsKey Key Prefix PrefixRange Sealed Value Env DirLock ReadyPages WritableFile", "*"),
     ("Bucket Collector CollectorFactory CompactionFilter EventListener Fold KeyWrapper MergeOperator", "*"),
     // The lock table that `esker-rocksdb` keeps beside a store.
     ("KeyLocks LockOwner Origin", "*"),

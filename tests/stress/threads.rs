@@ -7,12 +7,14 @@
 //! that a reader finds determine everything else that it must find. This shows partial batches, lost writes,
 //! and differences between two reads of one snapshot.
 
+use esker::env::{Background, Env, LocalEnv};
+use esker::options::{CompactionStrategy, TableIo};
 use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{Backups, ContinuousOptions, Until};
 use esker::{
-    Background, Builder, CompactionStrategy, Db, Durability, Env, Error, Keyspace, KeyspaceOptions, LocalEnv,
-    Snapshot, TableIo, WriteBatch, WriteOptions,
+    Builder, Db, Durability, Error, Keyspace, KeyspaceOptions, Readable, Snapshot, Writable, WriteBatch,
+    WriteOptions,
 };
 use esker_tests::bucket::SimBucket;
 use std::collections::BTreeMap;
@@ -185,10 +187,12 @@ impl Shared {
             let mut batch = WriteBatch::new();
             for action in actions(self.seed, writer, count) {
                 match action {
-                    Put(keyspace, key, value) => self.keyspaces[keyspace].put_to(&mut batch, key, value),
-                    Delete(keyspace, key) => self.keyspaces[keyspace].delete_to(&mut batch, key),
+                    Put(keyspace, key, value) => {
+                        batch.keyspace(&self.keyspaces[keyspace]).put(key, value).unwrap()
+                    }
+                    Delete(keyspace, key) => batch.keyspace(&self.keyspaces[keyspace]).delete(key).unwrap(),
                     DeleteRange(keyspace, start, end) => {
-                        self.keyspaces[keyspace].delete_range_to(&mut batch, start..end)
+                        batch.keyspace(&self.keyspaces[keyspace]).delete_range(start..end).unwrap()
                     }
                 };
             }
@@ -234,10 +238,10 @@ impl Shared {
     fn content(&self, snapshot: &Snapshot, keyspace: usize, way: usize) -> Map {
         let handle = &self.keyspaces[keyspace];
         match way {
-            0 => collect(snapshot.range_in(handle, ..)),
-            1 => collect(snapshot.range_in(handle, ..).rev()),
+            0 => collect(snapshot.keyspace(handle).range(..)),
+            1 => collect(snapshot.keyspace(handle).range(..).rev()),
             _ => {
-                let mut cursor = snapshot.cursor_in(handle).expect("a cursor");
+                let mut cursor = snapshot.keyspace(handle).cursor().expect("a cursor");
                 let mut found = Map::new();
                 let mut valid = cursor.seek_first().expect("a cursor");
                 while valid {
@@ -263,7 +267,7 @@ impl Shared {
                 let fetched = esker_tests::block_on(snapshot.keyspace(&self.keyspaces[keyspace]).fetch(&key))
                     .expect("fetch");
                 assert_eq!(fetched.as_deref(), found.get(&key).map(Vec::as_slice), "a fetch in a snapshot");
-                let got = snapshot.get_in(&self.keyspaces[keyspace], &key).expect("get");
+                let got = snapshot.keyspace(&self.keyspaces[keyspace]).get(&key).expect("get");
                 assert_eq!(got.as_deref(), found.get(&key).map(Vec::as_slice), "a get in a snapshot");
             }
         }

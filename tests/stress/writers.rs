@@ -6,9 +6,11 @@
 //! a reader takes the place of a kill.
 
 use crate::campaign::Campaign;
+use esker::env::Background;
+use esker::options::Recovery;
 use esker::random::Random;
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Background, Builder, Db, Durability, Recovery, WriteBatch, WriteOptions};
+use esker::{Builder, Db, Durability, WriteBatch, WriteOptions};
 use esker_tests::tally::Tally;
 use std::path::Path;
 use std::sync::Arc;

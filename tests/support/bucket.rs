@@ -1,6 +1,6 @@
 //! [`SimBucket`]: a bucket in memory that fails, repeats, delays and throttles requests, and cuts listings.
 
-use esker::Env;
+use esker::env::Env;
 use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{BackupPlace, Bucket, BucketEntry};

@@ -2,7 +2,7 @@
 
 use crate::data::Value;
 use crate::hooks::{self, Carried};
-use esker::FilterDecision;
+use esker::hooks::FilterDecision;
 use esker_table::codec::checksum::crc32c;
 use std::fmt;
 use std::rc::Rc;

@@ -7,13 +7,11 @@ use crate::held::Liberties;
 use crate::hooks::{Carry, Verdict};
 use crate::tally::{call, set};
 use esker::encryption::{KeyWrapper, MasterKey};
+use esker::env::Background;
 use esker::operator::Append;
-use esker::options::FifoTables;
+use esker::options::{ByLevel, CompactionStrategy, FifoTables, Recovery, TableIo};
 use esker::testing::SimEnv;
-use esker::{
-    Background, Builder, ByLevel, CompactionStrategy, Durability, KeyspaceOptions, MIN_MEMORY_BUDGET,
-    Recovery, TableIo,
-};
+use esker::{Builder, Durability, KeyspaceOptions, MIN_MEMORY_BUDGET};
 use esker_table::codec::Compression;
 use std::io;
 use std::sync::Arc;

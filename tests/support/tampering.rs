@@ -2,9 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+use esker::env::Env;
 use esker::testing::SimEnv;
 use esker::tools::RepairOptions;
-use esker::{Builder, Db, Env, Error, MIN_MEMORY_BUDGET};
+use esker::{Builder, Db, Error, MIN_MEMORY_BUDGET};
 use esker_table::codec::checksum::{crc32c, crc32c_append};
 use esker_table::codec::varint::Reader;
 use std::collections::BTreeMap;
@@ -158,7 +159,7 @@ pub fn is_noticed(files: &Files) -> bool {
 pub fn repair(files: &Files) -> Option<usize> {
     let env = disk(files);
     if let Err(error) =
-        esker::repair(DIR, RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY))
+        esker::tools::repair(DIR, RepairOptions::new().env(Arc::new(env.clone())).encryption_key(KEY))
     {
         expect_refusal(&error);
         let is_unchanged =

@@ -4,7 +4,8 @@ use super::history::Write;
 use super::subject::Subject;
 use crate::command::Large;
 use crate::peer::{Order, Result, Store as _, Visit};
-use esker::{Db, Durability, Event, KeyspaceOptions, WriteBatch, WriteOptions};
+use esker::stats::Event;
+use esker::{Db, Durability, KeyspaceOptions, Writable, WriteBatch, WriteOptions};
 use esker_tools::bench::Engine;
 use std::path::Path;
 use std::sync::Arc;
@@ -40,8 +41,8 @@ impl Subject for Esker {
         for Write { keyspace, key, value } in writes {
             let keyspace = &self.engines[*keyspace].keyspace;
             match value {
-                Some(value) => keyspace.put_to(&mut batch, key, value),
-                None => keyspace.delete_to(&mut batch, key),
+                Some(value) => batch.keyspace(&keyspace).put(key, value)?,
+                None => batch.keyspace(&keyspace).delete(key)?,
             };
         }
         Ok(self.db.write(batch, Durability::Buffered)?)

@@ -2,7 +2,8 @@
 
 use super::{Extra, Found, Keys, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use esker::operator::Counter;
-use esker::{Builder, Db, Durability, Event, KeyspaceOptions, WriteBatch, WriteOptions};
+use esker::stats::Event;
+use esker::{Builder, Db, Durability, KeyspaceOptions, Writable, WriteBatch, WriteOptions};
 use esker_tools::bench::Engine;
 use std::path::Path;
 use std::sync::Arc;
@@ -76,7 +77,7 @@ impl Peer for Esker {
     fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
         let mut batch = WriteBatch::new();
         for (key, value) in pairs {
-            self.engine.keyspace.put_to(&mut batch, key, value);
+            batch.keyspace(&self.engine.keyspace).put(key, value)?;
         }
         Ok(self.db.write_with(&batch, self.engine.write)?)
     }

@@ -25,7 +25,8 @@ pub(crate) mod timed_sync;
 mod version;
 
 use crate::named::Named as _;
-use ::esker::{ByLevel, KeyspaceOptions};
+use ::esker::KeyspaceOptions;
+use ::esker::options::ByLevel;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::error::Error;

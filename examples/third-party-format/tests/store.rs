@@ -2,7 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
 
-use esker::{Builder, ByLevel, Db, Error, KeyspaceOptions};
+use esker::options::ByLevel;
+use esker::{Builder, Db, Error, KeyspaceOptions};
 use esker_table::TableFormat;
 use std::path::Path;
 use std::sync::Arc;

@@ -3,7 +3,8 @@
 use crate::causality::Periods;
 #[cfg(feature = "testing")]
 use crate::config::Protection;
-use esker::{Env, LocalEnv, TableIo};
+use esker::env::{Env, LocalEnv};
+use esker::options::TableIo;
 use std::sync::Arc;
 
 /// The settings of a store.

@@ -11,7 +11,7 @@ use super::replicated::{KEYSPACES_KEY, Registry, ReplicatedKeyspace, options, pa
 use super::watermark::{Gained, Settlement, Watermark};
 use crate::causality::{Periods, SiblingSet};
 use crate::ring::Token;
-use esker::{Db, KeyspaceOptions, ReadOptions};
+use esker::{Db, KeyspaceOptions, ReadOptions, Readable};
 use std::sync::Arc;
 
 /// Read-only access to the replicated keyspaces of a data directory. Writes are not offered, because the
@@ -98,7 +98,7 @@ impl Offline {
         let snapshot = self.db.snapshot();
         self.named(name).into_iter().flat_map(move |keyspace| {
             let snapshot = snapshot.clone();
-            snapshot.range_in(&keyspace.heads, ..).map(move |entry| {
+            snapshot.keyspace(&keyspace.heads).range(..).map(move |entry| {
                 let (storage_key, head) = entry.map_err(failure::of_read)?;
                 pages::record_of(keyspace, &snapshot, &storage_key, &head, true)
             })

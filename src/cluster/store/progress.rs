@@ -12,7 +12,7 @@ use super::operation::StoreOutcome;
 use super::replicated::ReplicatedKeyspace;
 use super::watermark::{LoneWrites, SETTLEMENT_KEY, Settlement, Watermark};
 use crate::causality::{Ends, Era, Shift};
-use esker::{Durability, Slice};
+use esker::{Durability, Slice, Writable};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -122,7 +122,7 @@ impl Progress {
 
     fn write(&self, settlement: Settlement, ends: &Ends) -> Result<()> {
         let (node, options) = (&self.records.engine.node, unlimited(Durability::Synced));
-        node.put_with(SETTLEMENT_KEY, settlement.encode(ends), options).map_err(failure::of_write)
+        node.with(options).put(SETTLEMENT_KEY, settlement.encode(ends)).map_err(failure::of_write)
     }
 
     fn keep(&self, stored: &mut Settlement, new: Settlement) -> Result<()> {

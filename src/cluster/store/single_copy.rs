@@ -296,7 +296,7 @@ impl Store {
                     wall_millis,
                     Engine::submit_or_wait,
                 )?;
-                stripe.batch.clear().put(&replicated, &stripe.storage_key, &before, &set);
+                stripe.batch.clear().put(&replicated, &stripe.storage_key, &before, &set)?;
                 stripe.batch.submit_or_wait(&self.engine, &replicated, options.no_stall(true))?
             }
         };
@@ -361,7 +361,7 @@ impl Store {
             };
             self.records.replace_all(&replicated, &mut set, change, wall_millis, Engine::submit_or_wait)?;
             layout::storage_key(&mut storage_key, Token::of_key(key), key);
-            batch.put(&replicated, &storage_key, &replaced, &set);
+            batch.put(&replicated, &storage_key, &replaced, &set)?;
         }
         Ok((given, self.submit_any(&replicated, &batch, options.no_stall(true))?))
     }
@@ -404,7 +404,7 @@ impl Store {
             let (before, mut set) = replicated.read_previous(&storage_key)?;
             let change = Change::Put { value: pair.value.clone(), expires_at: pair.expires_at };
             self.records.replace_all(&replicated, &mut set, change, wall_millis, Engine::submit_or_wait)?;
-            batch.put(&replicated, &storage_key, &before, &set);
+            batch.put(&replicated, &storage_key, &before, &set)?;
         }
         self.submit_any(&replicated, &batch, deferred(durability))
     }

@@ -253,7 +253,7 @@ impl Builder {
         self
     }
 
-    /// The environment: files, clock and background work. Default [`LocalEnv`](crate::LocalEnv).
+    /// The environment: files, clock and background work. Default [`LocalEnv`](crate::env::LocalEnv).
     pub fn env(mut self, env: Arc<dyn Env>) -> Self {
         self.settings.env = env;
         self

@@ -367,6 +367,6 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn destroy(path: impl AsRef<Path>) -> Result<()> {
-        directory::destroy(&(Arc::new(crate::LocalEnv) as _), path.as_ref())
+        directory::destroy(&(Arc::new(crate::env::LocalEnv) as _), path.as_ref())
     }
 }

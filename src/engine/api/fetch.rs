@@ -50,10 +50,10 @@ impl Keyspace {
     /// still wait itself in these cases:
     /// - The system has evicted a page of a memory map since the store saw it in memory. Nothing tells the
     ///   store of that. Once the tables exceed memory, this concerns only indexes and filters.
-    ///   [`TableIo::Pread`](crate::TableIo::Pread) avoids maps.
+    ///   [`TableIo::Pread`](crate::options::TableIo::Pread) avoids maps.
     /// - The system has swapped out memory of the process.
     /// - A compaction replaces tables during the call. The last reader of a table closes it.
-    /// - The files come from an [`Env`](crate::Env) of your own, which the store reads as usual.
+    /// - The files come from an [`Env`](crate::env::Env) of your own, which the store reads as usual.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

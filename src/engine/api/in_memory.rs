@@ -89,19 +89,21 @@ impl Builder {
     ///
     /// The process needs up to about 2.5 times the limit, because old values stay until a compaction.
     /// Snapshots, ranges, subscriptions and [`Slice`](crate::Slice)s keep more memory in use. A very large
-    /// value may be in memory several times. A keyspace with [`Fifo`](crate::CompactionStrategy::Fifo) keeps
-    /// old values up to its own limit. The [memory budget](Builder::memory_budget) is lowered to an eighth of
-    /// the limit, or to 4 MiB if that is more. Writers run one at a time, and lookups share one lock.
+    /// value may be in memory several times. A keyspace with
+    /// [`Fifo`](crate::options::CompactionStrategy::Fifo) keeps old values up to its own limit. The [memory
+    /// budget](Builder::memory_budget) is lowered to an eighth of the limit, or to 4 MiB if that is more.
+    /// Writers run one at a time, and lookups share one lock.
     ///
-    /// For [feeds](crate::Changes) that are not read, the store keeps a log of up to half the limit, or 4 MiB
-    /// if that is more. A feed that needs more ends with [`Error::ChangesGone`].
+    /// For [feeds](crate::changes::Changes) that are not read, the store keeps a log of up to half the limit,
+    /// or 4 MiB if that is more. A feed that needs more ends with [`Error::ChangesGone`].
     ///
     /// # Errors
     /// Those of [`in_memory`](Builder::in_memory). `Invalid` if `max_bytes` is 0. No keyspace of such a store
-    /// can have a [fold](crate::Fold).
+    /// can have a [fold](crate::hooks::Fold).
     ///
     /// ```
-    /// use esker::{Db, Eviction};
+    /// use esker::memory::Eviction;
+    /// use esker::Db;
     /// let cache = Db::builder().in_memory_limited(1 << 20, Eviction::LeastRecentlyUsed)?;
     /// cache.put("front page", "<html>")?;
     /// for i in 0..5000u32 {

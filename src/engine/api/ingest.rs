@@ -144,9 +144,9 @@ impl Keyspace {
     ///
     /// # Errors
     /// The error of `fill`. `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Invalid` on a keyspace with a
-    /// [`Fold`](crate::Fold), because the fold would not see these entries. After an error nothing was added.
-    /// There is one exception: if the MANIFEST could not be written, only the next opening shows whether the
-    /// entries were added.
+    /// [`Fold`](crate::hooks::Fold), because the fold would not see these entries. After an error nothing was
+    /// added. There is one exception: if the MANIFEST could not be written, only the next opening shows
+    /// whether the entries were added.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -17,7 +17,7 @@ impl Db {
     /// keyspaces, and adds a run to each.
     ///
     /// The batch may have puts and deletes, in any order and for any keyspaces, but only one for each key. A
-    /// [`Fold`](crate::Fold) sees them when compactions combine them with older entries.
+    /// [`Fold`](crate::hooks::Fold) sees them when compactions combine them with older entries.
     ///
     /// # Errors
     /// Those of [`write`](Db::write). `Invalid` for any other batch, and in a store with a size limit.

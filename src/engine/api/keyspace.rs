@@ -150,9 +150,7 @@ impl Keyspace {
         self.get_with(key, &ReadOptions::default())
     }
 
-    /// The released form of `get` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn get_with(&self, key: impl AsRef<[u8]>, options: &ReadOptions) -> Result<Option<Slice>> {
+    pub(crate) fn get_with(&self, key: impl AsRef<[u8]>, options: &ReadOptions) -> Result<Option<Slice>> {
         let key = key.as_ref();
         if self.state.may_expire() {
             return Ok(self.get_value(key, options)?.map(|value| value.bytes));
@@ -180,9 +178,7 @@ impl Keyspace {
         self.get_expiring_with(key, &ReadOptions::default())
     }
 
-    /// The released form of `get_expiring` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn get_expiring_with(
+    pub(crate) fn get_expiring_with(
         &self,
         key: impl AsRef<[u8]>,
         options: &ReadOptions,
@@ -228,9 +224,7 @@ impl Keyspace {
         self.multi_get_with(keys, &ReadOptions::default())
     }
 
-    /// The released form of `multi_get` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn multi_get_with<K: AsRef<[u8]>>(
+    pub(crate) fn multi_get_with<K: AsRef<[u8]>>(
         &self,
         keys: impl IntoIterator<Item = K>,
         options: &ReadOptions,
@@ -302,16 +296,10 @@ impl Keyspace {
     /// ```
     #[doc(alias = "scan")]
     pub fn range(&self, range: impl KeyRange) -> Range {
-        self.range_with(range, &ReadOptions::default())
+        self.range_within(range.bounds(), &ReadOptions::default())
     }
 
-    /// The released form of `range` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn range_with(&self, range: impl KeyRange, options: &ReadOptions) -> Range {
-        self.range_within(range.bounds(), options)
-    }
-
-    fn range_within(&self, bounds: Bounds, options: &ReadOptions) -> Range {
+    pub(crate) fn range_within(&self, bounds: Bounds, options: &ReadOptions) -> Range {
         match self.cursor_parts(Reach::Within(&bounds), options) {
             Ok((state, point)) => Range::new(state, point, bounds, options),
             Err(error) => {
@@ -333,13 +321,7 @@ impl Keyspace {
     /// ```
     #[doc(alias("scan_prefix", "prefix_iterator"))]
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Range {
-        self.prefix_with(prefix, &ReadOptions::default())
-    }
-
-    /// The released form of `prefix` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn prefix_with(&self, prefix: impl AsRef<[u8]>, options: &ReadOptions) -> Range {
-        self.range_within(Bounds::prefix(prefix.as_ref()), options)
+        self.range_within(Bounds::prefix(prefix.as_ref()), &ReadOptions::default())
     }
 
     /// All entries, like [`range(..)`](Keyspace::range).
@@ -427,13 +409,7 @@ impl Keyspace {
     /// ```
     #[doc(alias = "raw_iterator")]
     pub fn cursor(&self) -> Result<Cursor> {
-        self.cursor_with(&ReadOptions::default())
-    }
-
-    /// The released form of `cursor` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn cursor_with(&self, options: &ReadOptions) -> Result<Cursor> {
-        self.cursor_within(.., options)
+        self.cursor_within(.., &ReadOptions::default())
     }
 
     /// A cursor that shows only the keys of a range, and does not step over deleted entries beyond it.

@@ -32,8 +32,6 @@ pub(super) struct NewRun {
     pub(super) files: Vec<AddedFile>,
     /// The earliest expiry of an entry.
     pub(super) first_expiry: Option<u64>,
-    /// Whether there is an operand or an expiry.
-    pub(super) needs_mark: bool,
     pub(super) effect: Effect,
 }
 
@@ -44,7 +42,6 @@ impl NewRun {
             keyspace: keyspace.clone(),
             files: Vec::new(),
             first_expiry: None,
-            needs_mark: false,
             effect: Effect::default(),
         }
     }
@@ -52,10 +49,9 @@ impl NewRun {
     /// Notes an operation that the run will hold.
     pub(super) fn note(&mut self, op: &Op<'_>) {
         self.effect = self.effect.with(*op);
-        if op.needs_mark() {
+        if op.is_operand_or_expiring() {
             let expires_at = op.entry().and_then(|entry| entry.expires_at());
-            (self.first_expiry, self.needs_mark) =
-                (self.first_expiry.into_iter().chain(expires_at).min(), true);
+            self.first_expiry = self.first_expiry.into_iter().chain(expires_at).min();
         }
     }
 }
@@ -89,9 +85,6 @@ impl NewRuns<'_> {
         core.store.health.check_writable()?;
         if let Some(dropped) = keyspaces.iter().find(|keyspace| keyspace.is_dropped()) {
             return Err(Error::NoSuchKeyspace { name: dropped.name().to_owned() });
-        }
-        if self.runs.iter().any(|run| run.needs_mark) {
-            core.committer.mark_log();
         }
         let bypass = Bypass::begin(core, &keyspaces)?;
         let before = core.committer.visible();

@@ -3,7 +3,7 @@
 use super::Keyspace;
 use crate::Slice;
 use crate::error::Result;
-use crate::read::{Cursor, KeyRange, Keys, Range, ReadOptions, SnapshotGuard};
+use crate::read::{Bounds, Cursor, KeyRange, Keys, Range, ReadOptions, SnapshotGuard};
 use std::sync::Arc;
 
 /// A consistent view of the whole store at one moment. Compactions keep what it sees until it is dropped.
@@ -57,23 +57,7 @@ impl Snapshot {
     /// # Errors
     /// Those of [`Keyspace::get`]. The same holds for the methods below.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
-        self.get_in(&self.default, key)
-    }
-
-    /// The released form of `get` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn get_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
-        keyspace.get_with(key, &self.options)
-    }
-
-    /// The released form of `multi_get` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn multi_get_in<K: AsRef<[u8]>>(
-        &self,
-        keyspace: &Keyspace,
-        keys: impl IntoIterator<Item = K>,
-    ) -> Vec<Result<Option<Slice>>> {
-        keyspace.multi_get_with(keys, &self.options)
+        self.default.get_with(key, &self.options)
     }
 
     /// All entries of the default keyspace.
@@ -88,30 +72,12 @@ impl Snapshot {
 
     /// The entries of a range in the default keyspace.
     pub fn range(&self, range: impl KeyRange) -> Range {
-        self.range_in(&self.default, range)
-    }
-
-    /// The released form of `range` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Range {
-        keyspace.range_with(range, &self.options)
-    }
-
-    /// The released form of a range with [`ReadOptions::skip_damaged`].
-    #[doc(hidden)]
-    pub fn readable_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Range {
-        keyspace.range_with(range, &self.options.clone().skip_damaged(true))
+        self.default.range_within(range.bounds(), &self.options)
     }
 
     /// The entries of the default keyspace whose keys begin with these bytes.
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Range {
-        self.default.prefix_with(prefix, &self.options)
-    }
-
-    /// The released form of `prefix` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn prefix_in(&self, keyspace: &Keyspace, prefix: impl AsRef<[u8]>) -> Range {
-        keyspace.prefix_with(prefix, &self.options)
+        self.range(Bounds::prefix(prefix.as_ref()))
     }
 
     /// A cursor over the default keyspace.
@@ -119,13 +85,7 @@ impl Snapshot {
     /// # Errors
     /// Those of [`Keyspace::cursor`].
     pub fn cursor(&self) -> Result<Cursor> {
-        self.cursor_in(&self.default)
-    }
-
-    /// The released form of `cursor` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn cursor_in(&self, keyspace: &Keyspace) -> Result<Cursor> {
-        keyspace.cursor_with(&self.options)
+        self.default.cursor_within(.., &self.options)
     }
 }
 

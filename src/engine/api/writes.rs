@@ -37,9 +37,7 @@ impl Keyspace {
         self.put_with(key, value, self.default_write())
     }
 
-    /// The released form of `put` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn put_with(
+    pub(crate) fn put_with(
         &self,
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
@@ -66,9 +64,7 @@ impl Keyspace {
         self.delete_with(key, self.default_write())
     }
 
-    /// The released form of `delete` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn delete_with(&self, key: impl AsRef<[u8]>, options: WriteOptions) -> Result<()> {
+    pub(crate) fn delete_with(&self, key: impl AsRef<[u8]>, options: WriteOptions) -> Result<()> {
         self.write_one(key.as_ref(), Entry::Delete, options)
     }
 
@@ -80,12 +76,12 @@ impl Keyspace {
     /// - Deleted entries in the same memtable as a small range delete, which covers at most 16,384 of them.
     ///   Scans may step over them until the memtable is flushed.
     ///
-    /// A range without an end is stored, and shown to [feeds](crate::Changes), with an end that lies after
-    /// all keys of the keyspace: a series of 0xff bytes.
+    /// A range without an end is stored, and shown to [feeds](crate::changes::Changes), with an end that lies
+    /// after all keys of the keyspace: a series of 0xff bytes.
     ///
     /// # Errors
-    /// Those of [`put`](Keyspace::put). `Invalid` on a keyspace with a [`Fold`](crate::Fold), unless the fold
-    /// [allows](crate::Fold::allows_range_deletes) it.
+    /// Those of [`put`](Keyspace::put). `Invalid` on a keyspace with a [`Fold`](crate::hooks::Fold), unless
+    /// the fold [allows](crate::hooks::Fold::allows_range_deletes) it.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -102,9 +98,7 @@ impl Keyspace {
         self.delete_range_with(range, self.default_write())
     }
 
-    /// The released form of `delete_range` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn delete_range_with(&self, range: impl KeyRange, options: WriteOptions) -> Result<()> {
+    pub(crate) fn delete_range_with(&self, range: impl KeyRange, options: WriteOptions) -> Result<()> {
         self.check_range_deletes()?;
         let mut batch = WriteBatch::new();
         self.delete_range_to(&mut batch, range);
@@ -138,9 +132,7 @@ impl Keyspace {
         if self.state.refuses_range_deletes() { Err(self.state.refuse_range_delete()) } else { Ok(()) }
     }
 
-    /// The released form of `put` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn put_to<'b>(
+    pub(crate) fn put_to<'b>(
         &self,
         batch: &'b mut WriteBatch,
         key: impl AsRef<[u8]>,
@@ -149,15 +141,19 @@ impl Keyspace {
         self.add_to(batch, key.as_ref(), Entry::lasting(value.as_ref()))
     }
 
-    /// The released form of `delete` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn delete_to<'b>(&self, batch: &'b mut WriteBatch, key: impl AsRef<[u8]>) -> &'b mut WriteBatch {
+    pub(crate) fn delete_to<'b>(
+        &self,
+        batch: &'b mut WriteBatch,
+        key: impl AsRef<[u8]>,
+    ) -> &'b mut WriteBatch {
         self.add_to(batch, key.as_ref(), Entry::Delete)
     }
 
-    /// The released form of `delete_range` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn delete_range_to<'b>(&self, batch: &'b mut WriteBatch, range: impl KeyRange) -> &'b mut WriteBatch {
+    pub(crate) fn delete_range_to<'b>(
+        &self,
+        batch: &'b mut WriteBatch,
+        range: impl KeyRange,
+    ) -> &'b mut WriteBatch {
         let bounds = range.bounds();
         let start = bounds.lower().unwrap_or_default();
         // No key is longer than `MAX_KEY_LEN`. So if the start is longer, the range begins after all keys
@@ -192,9 +188,10 @@ impl Keyspace {
     /// operand later, but every read shows the result.
     ///
     /// Each operand is an entry. With a [time to live](crate::KeyspaceOptions::ttl), each expires by itself,
-    /// so a counter holds the sum of that last span of time. With [`Fifo`](crate::CompactionStrategy::Fifo),
-    /// old operands may vanish too. A [compaction filter](crate::CompactionFilter) sees only values. It may
-    /// remove or replace a value, and newer operands then apply to the result.
+    /// so a counter holds the sum of that last span of time. With
+    /// [`Fifo`](crate::options::CompactionStrategy::Fifo), old operands may vanish too. A [compaction
+    /// filter](crate::hooks::CompactionFilter) sees only values. It may remove or replace a value, and newer
+    /// operands then apply to the result.
     ///
     /// A flush replaces a long chain of operands by its result. It cannot while the keyspace has living
     /// entries that expire by its time to live before these operands do. The first read after each flush or
@@ -223,9 +220,7 @@ impl Keyspace {
         self.merge_with(key, operand, self.default_write())
     }
 
-    /// The released form of `merge` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn merge_with(
+    pub(crate) fn merge_with(
         &self,
         key: impl AsRef<[u8]>,
         operand: impl AsRef<[u8]>,
@@ -234,9 +229,7 @@ impl Keyspace {
         self.write_one(key.as_ref(), self.operand(operand.as_ref())?, options)
     }
 
-    /// The released form of `merge` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn merge_to<'b>(
+    pub(crate) fn merge_to<'b>(
         &self,
         batch: &'b mut WriteBatch,
         key: impl AsRef<[u8]>,
@@ -297,9 +290,7 @@ impl Keyspace {
         self.put_expiring_with(key, value, expiry, self.default_write())
     }
 
-    /// The released form of `put_expiring` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn put_expiring_with(
+    pub(crate) fn put_expiring_with(
         &self,
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
@@ -309,9 +300,7 @@ impl Keyspace {
         self.write_one(key.as_ref(), self.expiring_value(value.as_ref(), expiry.into())?, options)
     }
 
-    /// The released form of `put_expiring` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn put_expiring_to<'b>(
+    pub(crate) fn put_expiring_to<'b>(
         &self,
         batch: &'b mut WriteBatch,
         key: impl AsRef<[u8]>,

@@ -379,7 +379,8 @@ mod tests {
     use super::*;
     use crate::fs::filename::FileName;
     use crate::fs::simulated::SimEnv;
-    use crate::{CompactionStrategy, Db, KeyspaceOptions};
+    use crate::options::CompactionStrategy;
+    use crate::{Db, KeyspaceOptions};
 
     #[test]
     fn the_flush_after_a_load_is_part_of_the_last_compaction() {
@@ -434,7 +435,7 @@ mod tests {
         // A repair that meets the log again finds the whole range delete in its pieces.
         drop((before, version, db));
         env.write_file(log, &records).and_then(|()| env.write_file("/store/CURRENT", b"")).unwrap();
-        crate::repair("/store", crate::RepairOptions::new().env(env.clone())).unwrap();
+        crate::tools::repair("/store", crate::tools::RepairOptions::new().env(env.clone())).unwrap();
         assert_eq!(Db::builder().env(env).open("/store").unwrap().range(..).count(), 20);
     }
 }

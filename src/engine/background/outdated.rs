@@ -22,7 +22,7 @@ const PAUSE: u32 = 3;
 const ROOM: u64 = 8;
 
 /// Proposes to rewrite the next table that is too old, foreign or
-/// [outdated](crate::CollectorFactory::is_outdated).
+/// [outdated](crate::hooks::CollectorFactory::is_outdated).
 pub(super) fn pick(core: &Core, keyspace: &KeyspaceState) -> Option<Pick> {
     if is_fifo(keyspace) {
         return None;
@@ -47,8 +47,8 @@ fn next_outdated(core: &Core, keyspace: &KeyspaceState) -> Option<Arc<FileMeta>>
     None
 }
 
-/// The oldest table, if it has reached the [age](crate::CompactionFilter::max_table_age) at which the filter
-/// wants to see it again.
+/// The oldest table, if it has reached the [age](crate::hooks::CompactionFilter::max_table_age) at which the
+/// filter wants to see it again.
 fn too_old(core: &Core, keyspace: &KeyspaceState) -> Option<Arc<FileMeta>> {
     let filter = keyspace.options().filter.clone()?;
     let age = panics(core, keyspace).call("the compaction filter", None, || filter.max_table_age())??;

@@ -93,7 +93,8 @@ fn note_stored_expiries(core: &Core, keyspace: &KeyspaceState) -> Result<u64> {
 mod tests {
     use super::*;
     use crate::fs::simulated::SimEnv;
-    use crate::{ByLevel, Compression, Db, KeyspaceOptions};
+    use crate::options::{ByLevel, Compression};
+    use crate::{Db, KeyspaceOptions};
     use std::time::SystemTime;
 
     const SECOND: Duration = Duration::from_secs(1);

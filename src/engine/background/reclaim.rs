@@ -256,11 +256,12 @@ impl Attempt<'_> {
 
 #[cfg(all(test, not(loom)))]
 mod tests {
+    use crate::Db;
+    use crate::env::Background;
     use crate::fs::Env;
     use crate::fs::simulated::SimEnv;
     use crate::random::Random;
     use crate::sync::lock;
-    use crate::{Background, Db};
     use std::sync::Arc;
     use std::time::Duration;
 

@@ -36,7 +36,7 @@ pub(crate) struct Threads(Arc<Mutex<Vec<JoinHandle<()>>>>);
 
 impl Threads {
     /// Starts the background threads. There are none if the store is read-only or in a pool, or if the
-    /// environment leaves background work to the caller ([`crate::Background::Stepped`]).
+    /// environment leaves background work to the caller ([`crate::env::Background::Stepped`]).
     pub(crate) fn start(core: &Arc<Core>) -> Result<Threads> {
         core.caches.tables.set_workers(&core.committer.workers);
         let duties = &core.committer.workers.duties;

@@ -39,13 +39,12 @@ pub(crate) struct ExpiryConflicts(BTreeMap<KeyspaceId, Vec<(Bounds, u64)>>);
 
 impl ExpiryConflicts {
     /// Leaves the notes of a transaction that commits, if another one may have an earlier instant.
-    /// `has_expiries` says whether the store may have entries with an expiry of their own.
-    pub(crate) fn add(&mut self, reads: &ReadSet, has_expiries: bool) {
+    pub(crate) fn add(&mut self, reads: &ReadSet) {
         if reads.earliest_instant >= reads.instant {
             return;
         }
         for KeyspaceReads { keyspace, missing, ranges, .. } in &reads.keyspaces {
-            if !has_expiries && !keyspace.ttl_buckets.can_expire() {
+            if !keyspace.may_expire() && !keyspace.ttl_buckets.can_expire() {
                 continue;
             }
             let notes = self.0.entry(keyspace.id).or_default();

@@ -121,18 +121,6 @@ fn within(file_len: u64, offset: u64, len: u64) -> io::Result<Range<usize>> {
     }
 }
 
-/// Has no effect. Kept so that environments that implement it still compile.
-pub trait SpareTime: Send + Sync + fmt::Debug {
-    /// Not called.
-    fn may_return(&self) -> bool;
-
-    /// Not called.
-    ///
-    /// # Errors
-    /// Any.
-    fn only_spare(&self, only: bool) -> io::Result<()>;
-}
-
 /// A file that is written from front to back. Threads may share it, but the caller makes one append at a
 /// time. A sync may run during an append, and covers at least what was appended before the sync began.
 pub trait WritableFile: Send + Sync + fmt::Debug {
@@ -505,11 +493,6 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// Called by a background thread to lower its own priority by this niceness, from 0 to 19. Only a hint.
     fn lower_priority(&self, niceness: u8) {
         let _ = niceness;
-    }
-
-    /// Never called. Kept so that environments that implement it still compile.
-    fn spare_time(&self) -> Option<Box<dyn SpareTime>> {
-        None
     }
 
     /// Runs `work` on a new thread. Not called if [`background`](Env::background) returns

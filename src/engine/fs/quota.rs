@@ -24,7 +24,8 @@ const FEW_FILES: u64 = 1024;
 const USUAL_DESCRIPTORS: usize = 1024;
 const AMPLE_SHARE: usize = 32;
 
-/// Limits the tables that some stores keep open together. See [`Env::table_quota`](crate::Env::table_quota).
+/// Limits the tables that some stores keep open together. See
+/// [`Env::table_quota`](crate::env::Env::table_quota).
 #[derive(Debug)]
 pub struct TableQuota {
     /// The limit for each of `resident`, `tables` and `descriptors`.

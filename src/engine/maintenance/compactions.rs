@@ -34,7 +34,7 @@ impl Keyspace {
     /// overwritten entries in the range then take no more space, unless a snapshot needs them. Returns when
     /// all of this is done, and the replaced tables are removed. A range, a cursor or a copy of the store
     /// that still reads them keeps them. Tables of a keyspace with
-    /// [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo) are never compacted together.
+    /// [`CompactionStrategy::Fifo`](crate::options::CompactionStrategy::Fifo) are never compacted together.
     ///
     /// Writes and other compactions go on meanwhile, and the free background threads help. A table of the
     /// last level stays as it is if it has nothing to drop, was written with the present options, and the
@@ -97,8 +97,8 @@ impl Keyspace {
     /// [`resume_compaction`](Keyspace::resume_compaction) or the close of the store. Interrupts those that
     /// are running, unless they end within a tenth of a second. Flushes go on, and so does
     /// [`compact`](Keyspace::compact). Writers do not wait for compactions meanwhile, so each flush adds a
-    /// run that reads must search. This suits a bulk load. A [FIFO limit](crate::CompactionStrategy::Fifo)
-    /// still holds.
+    /// run that reads must search. This suits a bulk load. A [FIFO
+    /// limit](crate::options::CompactionStrategy::Fifo) still holds.
     ///
     /// # Errors
     /// `Invalid` in a store with a size limit, which needs compactions to keep it. `NoSuchKeyspace`,
@@ -130,7 +130,7 @@ impl Keyspace {
     /// Makes background work remove [expired keys](Keyspace::put_expiring) from the disk soon, even if nobody
     /// writes. This holds until the store is closed. A keyspace of up to 16 MiB is then compacted when a key
     /// has expired, and a larger one is flushed. After that, it rests for four seconds per MiB. Has no effect
-    /// with [`Fifo`](crate::CompactionStrategy::Fifo), or in a store with a [size
+    /// with [`Fifo`](crate::options::CompactionStrategy::Fifo), or in a store with a [size
     /// limit](crate::Builder::in_memory_limited), which counts its expired keys itself. Purges share their
     /// threads with compactions, so a long compaction delays them.
     pub fn purge_expired_keys(&self) {
@@ -150,8 +150,8 @@ impl Keyspace {
     /// earlier writes are durable before it is.
     ///
     /// # Errors
-    /// `Invalid` if a fold does not [allow](crate::Fold::allows_range_deletes) it, and in a store with a size
-    /// limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
+    /// `Invalid` if a fold does not [allow](crate::hooks::Fold::allows_range_deletes) it, and in a store with
+    /// a size limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
     #[doc(alias = "delete_file_in_range")]
     pub fn drop_tables(&self, range: impl KeyRange) -> Result<()> {
         self.check_open().and_then(|()| self.check_range_deletes())?;
@@ -268,7 +268,7 @@ impl Db {
     }
 
     /// Does one piece of background work. Only needed if the environment leaves that work to the caller
-    /// ([`Background::Stepped`](crate::Background::Stepped)). Returns whether there was any.
+    /// ([`Background::Stepped`](crate::env::Background::Stepped)). Returns whether there was any.
     ///
     /// # Errors
     /// `ReadOnly` or `Closed` if the store accepts no writes. Otherwise the error of the work. The store is

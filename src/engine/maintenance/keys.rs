@@ -61,8 +61,8 @@ impl Db {
     ///
     /// A key stays while a file on disk has it: a replaced table that a cursor or a backup reads, the log of
     /// a subscription that is behind, a [damaged table](crate::Keyspace::unreadable_tables), or a file that a
-    /// [repair](crate::repair) has moved to `lost`. The result [tells](EncryptionStats::is_done), and a later
-    /// call goes on.
+    /// [repair](crate::tools::repair) has moved to `lost`. The result [tells](EncryptionStats::is_done), and
+    /// a later call goes on.
     ///
     /// # Errors
     /// Those of [`compact`](crate::Keyspace::compact). `Invalid` if the store is not encrypted.

@@ -15,9 +15,9 @@ impl Db {
     /// where the last opening stopped. Later ones begin `every` so often, unless a pass takes longer.
     ///
     /// Scrubbing bypasses the block cache, and on Linux the page cache. It reports by
-    /// [`Event::Damage`](crate::Event::Damage) and [`Event::ScrubEnd`](crate::Event::ScrubEnd). If memory
-    /// still has an intact copy of a damaged file, the file is written anew. Any other damaged table joins
-    /// the [unreadable tables](crate::Keyspace::unreadable_tables), and the store stays writable.
+    /// [`Event::Damage`](crate::stats::Event::Damage) and [`Event::ScrubEnd`](crate::stats::Event::ScrubEnd).
+    /// If memory still has an intact copy of a damaged file, the file is written anew. Any other damaged
+    /// table joins the [unreadable tables](crate::Keyspace::unreadable_tables), and the store stays writable.
     ///
     /// # Errors
     /// `Invalid` for a rate of 0, or an interval below a second. `ReadOnly` if the store was opened for

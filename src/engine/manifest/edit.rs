@@ -36,8 +36,7 @@ pub(crate) struct KeyspaceRecord {
     pub(crate) inherited: Chosen,
     /// Values that a builder gave the keyspace by name, and that the same program then replaced in `own`.
     pub(crate) overruled: Chosen,
-    /// Whether the format is `dict` unless one was chosen. Older keyspaces keep `block`, which older versions
-    /// can read.
+    /// Whether the format is `dict` unless one was chosen. Older keyspaces keep `block`.
     pub(crate) prefers_dict: bool,
     /// Whether `overruled` is complete although `prefers_dict` is not set. Release 0.1.1 knew neither.
     pub(crate) notes_overruled: bool,
@@ -167,12 +166,6 @@ impl VersionEdit {
     /// The tables that the edit adds or moves, in all keyspaces.
     pub(crate) fn added(&self) -> impl Iterator<Item = &AddedFile> {
         self.keyspaces.iter().flat_map(|keyspace| &keyspace.added)
-    }
-
-    /// Whether the edit records options of keyspaces, which an older version of Esker would drop.
-    pub(super) fn has_options(&self) -> bool {
-        let mut records = self.keyspaces.iter().filter_map(|keyspace| keyspace.record.as_ref());
-        records.any(|record| !(record.own.is_empty() && record.inherited.is_empty()))
     }
 
     /// Describes the edit in human-readable form. Calls `line` once for each change.

@@ -22,12 +22,11 @@ use crate::fs::{Env, WritableFile};
 use crate::options::Recovery;
 use crate::record::{
     Expect, Framing, HEADER_LEN, LogEnd, LogHeader, LogKey, LogKind, LogReader, MAX_PAYLOAD_LEN,
-    RECORDED_OPTIONS, append_encrypted, begin_log,
+    append_encrypted, begin_log,
 };
 use crate::{Error, Result};
 use esker_table::ByteSource;
 use esker_table::codec::checksum::crc32c;
-use esker_table::footer::Features;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -106,15 +105,11 @@ pub(crate) struct Manifest {
     pub(super) synced: u64,
     /// The offset at which the first edit ends. That edit is a snapshot of the whole state.
     snapshot_end: u64,
-    /// Whether the MANIFEST has the feature bit for recorded options. Versions of Esker that do not know such
-    /// options then cannot write to the store.
-    guards_options: bool,
 }
 
 impl Manifest {
     /// Creates MANIFEST `number`, which begins with `snapshot` and replaces `previous` (0 if there is none),
-    /// and makes it the current one. Set `takes_options` if later edits will record options of keyspaces. If
-    /// they or the snapshot do, versions of Esker that would drop the options cannot write to the store.
+    /// and makes it the current one.
     ///
     /// # Errors
     /// `Io`, or `Invalid` if the snapshot is too long for a record. Either the old or the new MANIFEST is
@@ -126,11 +121,9 @@ impl Manifest {
         number: u64,
         previous: u64,
         snapshot: &VersionEdit,
-        takes_options: bool,
     ) -> Result<Manifest> {
         let header = LogHeader { kind: LogKind::Manifest, number, previous, previous_end: 0 };
-        let guards_options = takes_options || snapshot.has_options();
-        let written = Manifest::begin(env, dir, keys, &header, guards_options).and_then(|mut manifest| {
+        let written = Manifest::begin(env, dir, keys, &header).and_then(|mut manifest| {
             manifest.append(snapshot)?;
             manifest.snapshot_end = manifest.len;
             env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
@@ -148,16 +141,9 @@ impl Manifest {
     }
 
     /// Creates both files, and writes the header.
-    fn begin(
-        env: &dyn Env,
-        dir: &Path,
-        keys: &Keys,
-        header: &LogHeader,
-        guards_options: bool,
-    ) -> Result<Manifest> {
+    fn begin(env: &dyn Env, dir: &Path, keys: &Keys, header: &LogHeader) -> Result<Manifest> {
         let [path, mirror_path] = FileName::of_manifest(header.number).map(|name| name.path(dir));
-        let read_only_compatible = if guards_options { RECORDED_OPTIONS } else { 0 };
-        let features = Features { read_only_compatible, ..Features::default() };
+        let features = LogKind::Manifest.features();
         let (bytes, key) = begin_log(header, features, keys).map_err(|e| Error::io(&path, "create", e))?;
         let file = env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
         let mirror = env.create(&mirror_path).map_err(|e| Error::io(&mirror_path, "create", e))?;
@@ -173,16 +159,13 @@ impl Manifest {
             len: HEADER_LEN as u64,
             synced: 0,
             snapshot_end: 0,
-            guards_options,
         })
     }
 
-    /// Whether a new MANIFEST must replace this one before `edit` is appended. That is so if the edits are
-    /// larger than both the snapshot and `least` bytes, if `edit` records the first options, or if the store
-    /// has a new key.
-    pub(super) fn is_unfit_for(&self, edit: &VersionEdit, least: u64, keys: &Keys) -> bool {
+    /// Whether a new MANIFEST must replace this one before the next edit. That is so if the edits are larger
+    /// than both the snapshot and `least` bytes, or if the store has a new key.
+    pub(super) fn is_unfit(&self, least: u64, keys: &Keys) -> bool {
         self.len - self.snapshot_end > self.snapshot_end.max(least)
-            || (edit.has_options() && !self.guards_options)
             || self.key.as_ref().map_or(PLAIN, |key| key.id) != keys.current()
     }
 

@@ -132,7 +132,7 @@ impl VersionSet {
         first.next_file = first.next_file.max(Some(FIRST_MANIFEST + 1));
         let mut state = StoreState::default();
         state.apply(&first).map_err(|what| Error::invalid("version edit", what))?;
-        let manifest = Manifest::create(&*env, dir, keys, FIRST_MANIFEST, 0, &state.snapshot(), false)?;
+        let manifest = Manifest::create(&*env, dir, keys, FIRST_MANIFEST, 0, &state.snapshot())?;
         Ok(VersionSet::new(env, dir, keys, Log::Open(manifest), state))
     }
 
@@ -286,7 +286,7 @@ impl VersionSet {
     pub(crate) fn start_writing(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
         let Log::Loaded(number, _) = *log else { return Ok(()) };
-        let started = self.rewrite(number, false).and_then(|manifest| {
+        let started = self.rewrite(number).and_then(|manifest| {
             self.finish_renames()?;
             // The mirror takes its place.
             fs::remove_if_there(&*self.env, &self.dir.join(BYPASSED))?;
@@ -367,8 +367,8 @@ impl VersionSet {
                 self.rotate_after
             };
             let is_damaged = *std_lock(&self.damaged) == Some(manifest.number);
-            if is_damaged || manifest.is_unfit_for(edit, least, &self.keys) {
-                *manifest = self.rewrite(manifest.number, edit.has_options())?;
+            if is_damaged || manifest.is_unfit(least, &self.keys) {
+                *manifest = self.rewrite(manifest.number)?;
             }
             manifest.append(edit)?;
         }
@@ -421,7 +421,7 @@ impl VersionSet {
     pub(crate) fn resume(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
         let Log::Short { previous, unpublished, .. } = &*log else { return Ok(()) };
-        match self.rewrite(*previous, false) {
+        match self.rewrite(*previous) {
             Ok(manifest) => {
                 for name in unpublished {
                     // A file that cannot be removed is removed at the next opening.
@@ -449,9 +449,8 @@ impl VersionSet {
         *std_lock(&self.log) = Log::Closed;
     }
 
-    /// Replaces MANIFEST `previous` by a new one that begins with a snapshot of the state. `takes_options`
-    /// means that the next edit may record options of keyspaces.
-    fn rewrite(&self, previous: u64, takes_options: bool) -> Result<Manifest> {
+    /// Replaces MANIFEST `previous` by a new one that begins with a snapshot of the state.
+    fn rewrite(&self, previous: u64) -> Result<Manifest> {
         let number = self.new_file_number();
         let snapshot = {
             let mut state = std_lock(&self.state);
@@ -459,8 +458,7 @@ impl VersionSet {
             state.next_keyspace = self.next_keyspace.load(Ordering::Acquire);
             state.snapshot()
         };
-        let manifest =
-            Manifest::create(&*self.env, &self.dir, &self.keys, number, previous, &snapshot, takes_options)?;
+        let manifest = Manifest::create(&*self.env, &self.dir, &self.keys, number, previous, &snapshot)?;
         log::remove(&*self.env, &self.dir, previous);
         Ok(manifest)
     }
@@ -702,7 +700,7 @@ pub(crate) fn write_store(env: &dyn Env, dir: &Path, keys: &Keys, state: &StoreS
     let number = state.next_file.max(FIRST_MANIFEST);
     let mut snapshot = state.snapshot();
     snapshot.next_file = Some(number + 1);
-    Manifest::create(env, dir, keys, number, 0, &snapshot, false).map(|_| number)
+    Manifest::create(env, dir, keys, number, 0, &snapshot).map(|_| number)
 }
 
 /// What `log` becomes when an edit that adds the `unpublished` files fails.

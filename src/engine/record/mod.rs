@@ -39,9 +39,9 @@ pub(crate) const MAX_PAYLOAD_LEN: usize = 1 << 31;
 /// The first bytes of every log.
 pub(crate) const MAGIC: [u8; 8] = *b"ESKERLOG";
 
-/// A read-only-compatible feature of MANIFESTs: keyspaces have recorded options. An Esker version that does
-/// not know this feature may read the store but not write to it, because it would drop the options.
-pub(crate) const RECORDED_OPTIONS: u32 = 1;
+/// A read-only-compatible feature of MANIFESTs: keyspaces may have recorded options. An Esker version that
+/// does not know this feature may read the store but not write to it, because it would drop the options.
+const RECORDED_OPTIONS: u32 = 1;
 
 /// A read-only-compatible feature of the write-ahead log: the store keeps changes for a subscription. An
 /// Esker version that does not know this feature may read the store but not write to it, because it would
@@ -61,20 +61,10 @@ const COMMIT_TIMES: u32 = 4;
 /// table.
 const PACKED_VALUES: u32 = 8;
 
-/// Adds [`PACKED_VALUES`] to the features of a segment if `has_packed` is set.
-pub(crate) fn with_packed(features: Features, has_packed: bool) -> Features {
-    Features { incompatible: features.incompatible | if has_packed { PACKED_VALUES } else { 0 }, ..features }
-}
-
-/// Adds [`COMMIT_TIMES`] to the features of a segment if `has_times` is set.
-pub(crate) fn with_times(features: Features, has_times: bool) -> Features {
-    Features { incompatible: features.incompatible | if has_times { COMMIT_TIMES } else { 0 }, ..features }
-}
-
-/// The features of a segment of the write-ahead log. A *marked* segment has [`OPERANDS_OR_EXPIRIES`].
-pub(crate) fn segment_features(keeps_changes: bool, is_marked: bool) -> Features {
+/// The features of a new segment of the write-ahead log.
+pub(crate) fn segment_features(keeps_changes: bool) -> Features {
     Features {
-        incompatible: if is_marked { OPERANDS_OR_EXPIRIES } else { 0 },
+        incompatible: OPERANDS_OR_EXPIRIES | COMMIT_TIMES | PACKED_VALUES,
         read_only_compatible: if keeps_changes { KEPT_CHANGES } else { 0 },
         compatible: 0,
     }
@@ -91,9 +81,9 @@ pub(crate) enum LogKind {
 
 impl LogKind {
     /// The feature bits that this version of Esker knows.
-    fn features(self) -> Features {
+    pub(crate) fn features(self) -> Features {
         match self {
-            LogKind::Wal => with_packed(with_times(segment_features(true, true), true), true),
+            LogKind::Wal => segment_features(true),
             LogKind::Manifest => Features { read_only_compatible: RECORDED_OPTIONS, ..Features::default() },
         }
     }

@@ -5,9 +5,7 @@
 
 use super::header::{LogKey, begin_log};
 use super::reader::RecordHeader;
-use super::{
-    HEADER_LEN, Link, LogHeader, MAX_PAYLOAD_LEN, MAX_RECORD_HEADER_LEN, segment_features, with_times,
-};
+use super::{HEADER_LEN, Link, LogHeader, MAX_PAYLOAD_LEN, MAX_RECORD_HEADER_LEN, segment_features};
 use crate::encryption::{Keys, Nonce, TAG_LEN};
 use crate::fs::WritableFile;
 use esker_table::codec::checksum::crc32c_append;
@@ -162,7 +160,7 @@ pub(crate) struct WholeSegment {
 
 impl WholeSegment {
     pub(crate) fn new(header: &LogHeader, keys: &Keys) -> io::Result<WholeSegment> {
-        let (bytes, key) = begin_log(header, with_times(segment_features(false, true), true), keys)?;
+        let (bytes, key) = begin_log(header, segment_features(false), keys)?;
         Ok(WholeSegment { bytes: bytes.to_vec(), framing: Framing::of(header.number, key.is_some()), key })
     }
 

@@ -141,7 +141,7 @@ macro_rules! stored_reads {
 
             fn range(&self, range: impl KeyRange) -> Range {
                 let $this = self;
-                self.target().range_with(range, $options)
+                self.target().range_within(range.bounds(), $options)
             }
 
             fn keys(&self) -> Keys {
@@ -150,7 +150,7 @@ macro_rules! stored_reads {
 
             fn cursor(&self) -> Result<Cursor> {
                 let $this = self;
-                self.target().cursor_with($options)
+                self.target().cursor_within(.., $options)
             }
 
             fn len(&self) -> Result<u64> {
@@ -167,6 +167,7 @@ stored_reads! {
     Snapshot => |snapshot| snapshot.options();
     Scoped<'_, WriteOptions> => |_| &ReadOptions::default();
     Scoped<'_, ReadOptions> => |scoped| &scoped.scope;
+    Scoped<'_, &ReadOptions> => |scoped| scoped.scope;
 }
 
 type KeyOfPair = fn(Result<(Slice, Slice)>) -> Result<Slice>;

@@ -26,10 +26,12 @@ pub struct Scoped<'k, S> {
 #[derive(Debug)]
 pub struct Batched<'b>(pub(super) RefCell<&'b mut WriteBatch>);
 
-/// [`ReadOptions`] or [`WriteOptions`].
+/// [`ReadOptions`], a reference to them, or [`WriteOptions`].
 pub trait Options {}
 
 impl Options for ReadOptions {}
+
+impl Options for &ReadOptions {}
 
 impl Options for WriteOptions {}
 

@@ -14,7 +14,7 @@ const FORMAT: TextFormat = TextFormat { name: "esker-store-origin", version: 1, 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Parent {
-    /// The [identity](crate::Generation::identity) of that store.
+    /// The [identity](crate::tools::Generation::identity) of that store.
     pub identity: Option<u128>,
     /// A generation of that store: the one which the restore began with, or which preceded the copy. If the
     /// restore went back to an ancestor of that store, its newest.
@@ -53,7 +53,8 @@ pub(crate) struct Descent {
     /// How far the store was backed up. This becomes the parent of a copy.
     pub(crate) reached: Option<Parent>,
     pub(crate) openings: Openings,
-    /// The [last repair](crate::RecoveryReport::repaired) before the last backup, or in what was restored.
+    /// The [last repair](crate::stats::RecoveryReport::repaired) before the last backup, or in what was
+    /// restored.
     pub(crate) repaired: Option<u64>,
 }
 

@@ -34,7 +34,7 @@ use crate::keyspaces::Keyspaces;
 use crate::manifest::{self, KeyspaceEdit, LoadReport, VersionEdit, VersionSet};
 use crate::metrics::Metrics;
 use crate::read::SnapshotList;
-use crate::record::{segment_features, with_times};
+use crate::record::segment_features;
 use crate::retention::Retention;
 use crate::scrub::Scrubber;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
@@ -361,8 +361,7 @@ fn make_writable(
     }
     set.start_writing()?;
     let number = set.new_file_number();
-    let features =
-        with_times(segment_features(retention.keeps_changes(), recovered.needs_mark), recovered.has_times);
+    let features = segment_features(retention.keeps_changes());
     // A subscription keeps every segment. Empty ones would add up with each opening, also on a full disk.
     let (passed, last) =
         if retention.keeps_changes() { replay.empty_end() } else { (Vec::new(), replay.last) };

@@ -43,10 +43,10 @@ pub struct RecoveryReport {
     pub renamed_tables: usize,
     /// How many files were removed because nothing needs them, for example after a crash.
     pub removed_files: usize,
-    /// Identifies the last [`repair`](crate::repair) of the store. 0 if there was none. Each repair gets a
-    /// larger number than those before it. A program that must know whether the store is still complete can
-    /// save the number and compare it at the next opening. If it is larger, entries may be lost, or deleted
-    /// entries may be back.
+    /// Identifies the last [`repair`](crate::tools::repair) of the store. 0 if there was none. Each repair
+    /// gets a larger number than those before it. A program that must know whether the store is still
+    /// complete can save the number and compare it at the next opening. If it is larger, entries may be lost,
+    /// or deleted entries may be back.
     pub repaired: u64,
 }
 
@@ -78,13 +78,6 @@ pub(crate) struct Recovered {
     /// Ids below this were assigned. Those that are not in `keyspaces` were dropped.
     next_keyspace: KeyspaceId,
     pub(super) last_seqno: SeqNo,
-    /// Whether the tables or the memtables may hold operands or entries with an expiry. If so, new log
-    /// segments get a feature bit (the *mark*) that 0.1.0 rejects. Tables count too: if the MANIFEST is lost,
-    /// only the mark keeps 0.1.0 from repairing the store.
-    pub(super) needs_mark: bool,
-    /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for
-    /// them.
-    pub(super) has_times: bool,
     /// Whether this opening narrows the time to live or the FIFO limit of any keyspace.
     pub(super) has_new_lifetimes: bool,
     limits: WriteLimits,
@@ -124,8 +117,6 @@ impl Recovered {
             keyspaces: BTreeMap::new(),
             next_keyspace: 0,
             last_seqno: 0,
-            needs_mark: false,
-            has_times: false,
             has_new_lifetimes: false,
             limits: settings.limits(),
             progress: wal::Progress::default(),
@@ -174,8 +165,6 @@ impl Recovered {
             self.keyspaces
                 .insert(id, RecoveredKeyspace { gets_ttl, ..RecoveredKeyspace::new(state, keyspace) });
         }
-        self.needs_mark |= state.keyspaces.values().any(|keyspace| keyspace.record.merge_operator.is_some())
-            || state.tables().any(|table| table.half_expired_at.is_some());
         self.bytes = self.keyspaces.values().map(|keyspace| keyspace.bytes).sum();
         (self.next_keyspace, self.last_seqno) = (state.next_keyspace, self.last_seqno.max(state.last_seqno));
         Ok(())
@@ -262,12 +251,10 @@ impl Recovered {
                 keyspace.state.min_end.note_key(op.key);
                 continue;
             }
-            self.needs_mark |= op.needs_mark();
             if let Some(millis) = millis
                 && keyspace.state.ttl_buckets.has_ttl()
             {
                 keyspace.state.ttl_buckets.note_write(seqno, false, || millis);
-                (self.needs_mark, self.has_times) = (true, true);
             }
             let inserted = keyspace.insert(segment, op.key, op.trailer(seqno), op.value, &self.limits);
             self.bytes += inserted.map_err(|error| Error::io(&path(), "make a memtable for", error))?;
@@ -278,9 +265,6 @@ impl Recovered {
 
     /// Registers the keyspaces with the committer and with the store.
     pub(super) fn hand_over(&self, committer: &Committer, keyspaces: &Keyspaces) {
-        if self.needs_mark {
-            committer.keep_mark(self.has_times);
-        }
         for keyspace in self.keyspaces.values() {
             for sealed in keyspace.state.sealed() {
                 committer.backpressure.add_sealed_bytes(sealed.bytes);

@@ -203,9 +203,7 @@ impl Transaction {
         self.lock_in(&self.default, key)
     }
 
-    /// The released form of `lock` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn lock_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<()> {
+    pub(crate) fn lock_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<()> {
         self.check(keyspace)?;
         let (core, state) = (self.default.core(), &mut *self.state());
         let locked = self.acquire(&mut state.locks, keyspace.state.id, key.as_ref());

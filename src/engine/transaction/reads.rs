@@ -17,9 +17,7 @@ impl Transaction {
         self.get_in(&self.default, key)
     }
 
-    /// The released form of `get` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn get_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
+    pub(crate) fn get_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
         Ok(self.get_value(keyspace, key.as_ref())?.map(|value| value.bytes))
     }
 
@@ -31,9 +29,7 @@ impl Transaction {
         self.get_expiring_in(&self.default, key)
     }
 
-    /// The released form of `get_expiring` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn get_expiring_in(
+    pub(crate) fn get_expiring_in(
         &self,
         keyspace: &Keyspace,
         key: impl AsRef<[u8]>,
@@ -64,9 +60,11 @@ impl Transaction {
         self.get_for_update_in(&self.default, key)
     }
 
-    /// The released form of `get_for_update` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn get_for_update_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
+    pub(crate) fn get_for_update_in(
+        &self,
+        keyspace: &Keyspace,
+        key: impl AsRef<[u8]>,
+    ) -> Result<Option<Slice>> {
         self.lock_in(keyspace, &key)?;
         let value = self.get_in(keyspace, &key)?;
         if !self.is_serializable() {
@@ -80,21 +78,13 @@ impl Transaction {
         self.range_in(&self.default, range)
     }
 
-    /// The released form of `range` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> TransactionRange<'_> {
+    pub(crate) fn range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> TransactionRange<'_> {
         TransactionRange::new(self, keyspace, range.bounds())
     }
 
     /// The entries of the default keyspace whose keys begin with these bytes.
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> TransactionRange<'_> {
-        self.prefix_in(&self.default, prefix)
-    }
-
-    /// The released form of `prefix` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn prefix_in(&self, keyspace: &Keyspace, prefix: impl AsRef<[u8]>) -> TransactionRange<'_> {
-        TransactionRange::new(self, keyspace, Bounds::prefix(prefix.as_ref()))
+        self.range(Bounds::prefix(prefix.as_ref()))
     }
 
     /// The number of keys that the transaction sees in a keyspace.

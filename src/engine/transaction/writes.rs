@@ -17,13 +17,7 @@ impl Transaction {
     /// Sets a key of the default keyspace to a value.
     #[doc(alias = "insert")]
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        self.put_in(&self.default, key, value)
-    }
-
-    /// The released form of `put` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn put_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        self.add(keyspace, |batch| keyspace.put_to(batch, key, value))
+        self.add(&self.default, |batch| self.default.put_to(batch, key, value))
     }
 
     /// Sets a key of the default keyspace to a value that expires.
@@ -51,19 +45,7 @@ impl Transaction {
         value: impl AsRef<[u8]>,
         expiry: impl Into<Expiry>,
     ) -> Result<()> {
-        self.put_expiring_in(&self.default, key, value, expiry)
-    }
-
-    /// The released form of `put_expiring` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn put_expiring_in(
-        &self,
-        keyspace: &Keyspace,
-        key: impl AsRef<[u8]>,
-        value: impl AsRef<[u8]>,
-        expiry: impl Into<Expiry>,
-    ) -> Result<()> {
-        self.add(keyspace, |batch| keyspace.put_expiring_to(batch, key, value, expiry))
+        self.add(&self.default, |batch| self.default.put_expiring_to(batch, key, value, expiry))
     }
 
     /// Merges an operand into a key of the default keyspace. This is no read, so serializable transactions
@@ -84,30 +66,13 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn merge(&self, key: impl AsRef<[u8]>, operand: impl AsRef<[u8]>) -> Result<()> {
-        self.merge_in(&self.default, key, operand)
-    }
-
-    /// The released form of `merge` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn merge_in(
-        &self,
-        keyspace: &Keyspace,
-        key: impl AsRef<[u8]>,
-        operand: impl AsRef<[u8]>,
-    ) -> Result<()> {
-        self.add(keyspace, |batch| keyspace.merge_to(batch, key, operand))
+        self.add(&self.default, |batch| self.default.merge_to(batch, key, operand))
     }
 
     /// Deletes a key of the default keyspace.
     #[doc(alias = "remove")]
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<()> {
-        self.delete_in(&self.default, key)
-    }
-
-    /// The released form of `delete` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn delete_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<()> {
-        self.add(keyspace, |batch| keyspace.delete_to(batch, key))
+        self.add(&self.default, |batch| self.default.delete_to(batch, key))
     }
 
     /// Deletes a range of the default keyspace.
@@ -126,14 +91,8 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn delete_range(&self, range: impl KeyRange) -> Result<()> {
-        self.delete_range_in(&self.default, range)
-    }
-
-    /// The released form of `delete_range` in a [scope](crate::scope).
-    #[doc(hidden)]
-    pub fn delete_range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Result<()> {
-        keyspace.check_range_deletes()?;
-        self.add(keyspace, |batch| keyspace.delete_range_to(batch, range))
+        self.default.check_range_deletes()?;
+        self.add(&self.default, |batch| self.default.delete_range_to(batch, range))
     }
 
     /// Adds what `add` writes to the batch, which it lends.

@@ -93,7 +93,7 @@ struct Part {
 
 #[inline]
 fn needs_check(op: &Op<'_>) -> bool {
-    op.range_end().is_some() || op.needs_mark()
+    op.range_end().is_some() || op.is_operand_or_expiring()
 }
 
 impl Part {
@@ -186,11 +186,6 @@ pub(super) enum NotReady {
     /// The keyspace's memtable must be sealed first: either the write does not fit, or a range delete covers
     /// much of the memtable. The second field is the number of bytes that the write needs.
     Full(KeyspaceId, usize),
-    /// The write has a merge operand or an expiry, so the log must first switch to a
-    /// [marked](LogBuffer::mark) segment.
-    Unmarked,
-    /// The write must carry its time, so the log must first switch to a segment that may hold such commits.
-    Undated,
     Refused(Error),
 }
 
@@ -258,7 +253,7 @@ impl CommitState {
         }
         self.active_bytes += needs.bytes;
         if let Some(reads) = reads {
-            self.expiry_conflicts.add(reads, self.log.is_marked);
+            self.expiry_conflicts.add(reads);
         }
         // Transactions check their reads against the recent writes. The list is dropped when none uses it.
         if let Some(recent) = &mut self.recent {
@@ -292,24 +287,18 @@ impl CommitState {
                 "the keyspace or the write has no log: write with `Buffered`, and `flush` to make it durable";
             return Err(NotReady::Refused(Error::invalid("durability", what)));
         }
-        if needs.dated && needs.logged && !self.log.has_times {
-            return Err(NotReady::Undated);
-        }
         match full {
             Some((keyspace, bound)) => Err(NotReady::Full(keyspace, bound)),
             None => Ok(needs),
         }
     }
 
-    /// Checks the range deletes, and whether the log takes merge operands and expiries. Tells the keyspaces
-    /// of the expiries.
+    /// Checks the range deletes, and tells the keyspaces of the expiries.
     #[inline(never)]
     fn check(&mut self, ops: &Ops<'_>) -> Result<(), NotReady> {
         for op in ops.iter().filter(needs_check) {
             if op.range_end().is_some() {
                 self.check_range_delete(&op)?;
-            } else if !self.log.is_marked {
-                return Err(NotReady::Unmarked);
             } else if let Some(millis) = op.entry().and_then(|entry| entry.expires_at()) {
                 let keyspace = &self.active_in(op.keyspace)?.keyspace;
                 keyspace.note_expiring();

@@ -297,8 +297,7 @@ impl Committer {
         Ok(Some(Appended { ticket, lsn, logged, watches }))
     }
 
-    /// Reserves memory in the memtables. First replaces the memtables and the segment that cannot take the
-    /// write.
+    /// Reserves memory in the memtables. First replaces those that cannot take the write.
     #[inline(always)]
     fn reserve(
         &self,
@@ -311,12 +310,7 @@ impl Committer {
             match state.reserve(ops, demand, options) {
                 Ok(needs) => return Ok(needs),
                 Err(NotReady::Refused(error)) => return Err(error),
-                Err(NotReady::Undated) => {
-                    state.log.mark(|| self.store.versions.new_file_number());
-                    state.log.has_times = true;
-                }
                 Err(NotReady::Full(id, bound)) => self.make_room(state, id, bound)?,
-                Err(NotReady::Unmarked) => state.log.mark(|| self.store.versions.new_file_number()),
             }
         }
     }

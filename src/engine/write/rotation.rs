@@ -17,7 +17,7 @@ use crate::context::StoreContext;
 use crate::error::Result;
 use crate::event::Event;
 use crate::manifest::VersionEdit;
-use crate::record::{segment_features, with_packed, with_times};
+use crate::record::segment_features;
 use crate::sync::{Ordering, lock, std_lock};
 use crate::wal::Segment;
 use std::sync::Arc;
@@ -93,32 +93,8 @@ impl Committer {
         // After a failed edit, the MANIFEST may or may not name this segment. The segment's file must not be
         // overwritten in that case, so fail here.
         versions.check()?;
-        let keeps_changes = self.log.keeps_changes.load(Ordering::SeqCst);
-        let features = {
-            let log = &lock(&self.state).log;
-            with_packed(
-                with_times(segment_features(keeps_changes, log.is_marked), log.has_times),
-                log.has_packed,
-            )
-        };
+        let features = segment_features(self.log.keeps_changes.load(Ordering::SeqCst));
         Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, features, &versions.keys)
-    }
-
-    /// Switches to a [marked](segment_features) segment for tables that pass the log by, unless that has been
-    /// done.
-    pub(crate) fn mark_log(&self) {
-        let log = &mut lock(&self.state).log;
-        if !log.is_marked {
-            log.mark(|| self.store.versions.new_file_number());
-        }
-    }
-
-    /// Records that the store was opened with a [marked](segment_features) segment. All later segments are
-    /// then marked too. `has_times` says whether that segment also takes commits with [their
-    /// time](with_times).
-    pub(crate) fn keep_mark(&self, has_times: bool) {
-        let log = &mut lock(&self.state).log;
-        (log.is_marked, log.has_times) = (true, has_times);
     }
 
     /// Records segment `number` in the MANIFEST as the newest segment. This must happen before any record is

@@ -103,11 +103,9 @@ impl Committer {
             && is_long
             && active.first_segment.is_some()
             && self.limits.segment_bytes >= least;
-        let number = || self.store.versions.new_file_number();
-        if packs && !std::mem::replace(&mut state.log.has_packed, true) {
-            state.log.mark(number);
-        } else if packs && state.log.holds_records() {
-            state.log.rotate(number);
+        state.log.has_packed |= packs;
+        if packs && state.log.holds_records() {
+            state.log.rotate(|| self.store.versions.new_file_number());
         }
         self.log.packing.choose(packs.then_some((id, compression)));
     }

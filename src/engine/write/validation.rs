@@ -82,8 +82,7 @@ impl Committer {
     /// Those of [`lock_checked`](Committer::lock_checked).
     pub(crate) fn commit_reads(&self, reads: &mut ReadSet) -> Result<()> {
         let mut state = self.lock_checked(reads, None)?;
-        let has_expiries = state.log.is_marked;
-        state.expiry_conflicts.add(reads, has_expiries);
+        state.expiry_conflicts.add(reads);
         Ok(())
     }
 

@@ -16,7 +16,8 @@ use crate::keyspace::{
     Scan, ScanPage, Stripes, Transaction, Watch, Work, scan_on_thread, wait_for_store,
 };
 use crate::value::{StoredValue, is_collection, millis_of, time_of};
-use esker::{Commit, Db, Durability, Eviction, ReadOptions, Slice, WriteBatch, WriteOptions};
+use esker::memory::Eviction;
+use esker::{Commit, Db, Durability, ReadOptions, Readable, Slice, Writable, WriteBatch, WriteOptions};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -118,21 +119,24 @@ impl PlainKeyspace {
     }
 
     fn get_with(&self, key: &[u8], options: &ReadOptions) -> Result<Option<StoredValue>, ErrorReply> {
-        let found = self.data.get_expiring_with(key, options)?;
+        let found = self.data.with(options).get_expiring(key)?;
         Ok(found.map(|(value, time)| StoredValue { value, expires_at: time.map(millis_of) }))
     }
 
-    fn put_to(&self, batch: &mut WriteBatch, Put { key, value, expires_at }: Put<'_>) {
+    fn put_to(&self, batch: &mut WriteBatch, Put { key, value, expires_at }: Put<'_>) -> esker::Result<()> {
         match expires_at {
-            None => self.data.put_to(batch, key, value),
-            Some(at) => self.data.put_expiring_to(batch, key, value, time_of(at)),
-        };
+            None => batch.keyspace(&self.data).put(key, value),
+            Some(at) => batch.keyspace(&self.data).put_expiring(key, value, time_of(at)),
+        }
     }
 
-    fn submit_pages(&self, fill: impl FnOnce(&mut WriteBatch)) -> Result<(), ErrorReply> {
+    fn submit_pages(
+        &self,
+        fill: impl FnOnce(&mut WriteBatch) -> esker::Result<()>,
+    ) -> Result<(), ErrorReply> {
         BLIND_WRITES.with_borrow_mut(|batch| {
             batch.clear();
-            fill(batch);
+            fill(batch)?;
             // Any stripe will do to order the write with `close`.
             let _held = self.locks.shared(Stripes::of([&[][..]].into_iter()));
             self.submit(batch, true).map(drop)
@@ -171,7 +175,7 @@ impl PlainKeyspace {
             Err(esker::Error::Conflict { key, .. }) => {
                 // An expired header is back if the clock has gone back, and the command would meet it again.
                 let mut deletion = WriteBatch::new();
-                self.data.delete_to(&mut deletion, key);
+                deletion.keyspace(&self.data).delete(key)?;
                 self.submit(&deletion, true).and(Err(EVICTED))
             }
             other => Ok(other?),
@@ -196,12 +200,14 @@ impl PageSource for PlainKeyspace {
 /// Writes become durable in their order, so these need no wait.
 impl Pages for PlainKeyspace {
     fn write_pages(&self, pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
-        self.submit_pages(|batch| pages.iter().for_each(|(key, page)| _ = self.data.put_to(batch, key, page)))
+        self.submit_pages(|batch| {
+            pages.iter().try_for_each(|(key, page)| batch.keyspace(&self.data).put(key, page))
+        })
     }
 
     fn remove_pages(&self, keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
         let delete = |keys: &[Vec<u8>]| {
-            self.submit_pages(|batch| keys.iter().for_each(|key| _ = self.data.delete_to(batch, key)))
+            self.submit_pages(|batch| keys.iter().try_for_each(|key| batch.keyspace(&self.data).delete(key)))
         };
         keys.chunks(REMOVED_AT_ONCE).try_for_each(delete)
     }
@@ -261,7 +267,7 @@ impl Keyspace for PlainKeyspace {
         // If a key cannot be read, it counts as existing.
         self.watches.touch_all(|key| !matches!(self.get(key), Ok(None)));
         let mut batch = WriteBatch::new();
-        self.data.delete_range_to(&mut batch, ..);
+        batch.keyspace(&self.data).delete_range(..)?;
         Ok(Cleared::Now(Some(self.submit(&batch, false)?)))
     }
 }
@@ -287,7 +293,7 @@ impl Local for PlainKeyspace {
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
         BLIND_WRITES.with_borrow_mut(|batch| {
             batch.clear();
-            puts.iter().for_each(|put| self.put_to(batch, *put));
+            puts.iter().try_for_each(|put| self.put_to(batch, *put))?;
             let _held = self.locks.shared(Stripes::of(puts.iter().map(|put| put.key)));
             puts.iter().for_each(|put| self.watches.touch(put.key));
             self.submit(batch, true).map(Some)
@@ -301,7 +307,7 @@ impl Local for PlainKeyspace {
             return Ok(false);
         }
         let mut batch = WriteBatch::new();
-        self.data.delete_to(&mut batch, key);
+        batch.keyspace(&self.data).delete(key)?;
         self.submit(&batch, true).map(|_| true)
     }
 
@@ -312,9 +318,12 @@ impl Local for PlainKeyspace {
 
     fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
         let _held = self.locks.exclusive(Stripes::of(keys.iter().copied()));
-        let mut locked = Locked { plain: self, batch: WriteBatch::new(), needed: Vec::new() };
+        let mut locked = Locked { plain: self, batch: WriteBatch::new(), needed: Vec::new(), refused: None };
         if !(work(&mut locked) && locked.has_changes()) {
             return Ok(None);
+        }
+        if let Some(error) = locked.refused {
+            return Err(error.into());
         }
         let needed: Vec<&[u8]> = locked.needed.iter().map(Vec::as_slice).collect();
         self.submit_if_kept(&locked.batch, &needed, self.defers).map(Some)
@@ -327,6 +336,8 @@ struct Locked<'a> {
     batch: WriteBatch,
     /// In a cache, the headers and pages that the changes rest on. Evictions take no locks.
     needed: Vec<Vec<u8>>,
+    /// Why the batch has refused a change. Then none is written.
+    refused: Option<esker::Error>,
 }
 
 impl Transaction for Locked<'_> {
@@ -345,17 +356,22 @@ impl Transaction for Locked<'_> {
     }
 
     fn put(&mut self, key: &[u8], value: Cow<'_, [u8]>, expires_at: Option<u64>) {
-        self.plain.put_to(&mut self.batch, Put { key, value: &value, expires_at });
+        if let Err(error) = self.plain.put_to(&mut self.batch, Put { key, value: &value, expires_at }) {
+            self.refused.get_or_insert(error);
+        }
         self.plain.watches.touch(key);
     }
 
     fn delete(&mut self, key: &[u8]) {
-        self.plain.data.delete_to(&mut self.batch, key);
+        let added = self.batch.keyspace(&self.plain.data).delete(key);
+        if let Err(error) = added {
+            self.refused.get_or_insert(error);
+        }
         self.plain.watches.touch(key);
     }
 
     fn has_changes(&self) -> bool {
-        !self.batch.is_empty()
+        !self.batch.is_empty() || self.refused.is_some()
     }
 
     fn is_intact(&mut self, key: &[u8], watch: &Watch) -> Result<bool, ErrorReply> {

@@ -1,7 +1,7 @@
 //! Scans of plain keyspaces: pages of keys, counts and random keys.
 
 use crate::keyspace::{KeyCounts, PAGE_PREFIX, PageList, Scan, ScanPage, ScanPosition, hash_bits, is_page};
-use esker::{Cursor, Keyspace, ReadOptions};
+use esker::{Cursor, Keyspace, ReadOptions, Readable};
 
 /// Passes `visit` the cursor at each key from `from` on, in order, until it returns `false`. Leaves out the
 /// pages of collections.
@@ -10,7 +10,7 @@ pub(super) fn visit(
     from: &[u8],
     visit: &mut dyn FnMut(&Cursor) -> bool,
 ) -> esker::Result<()> {
-    let mut cursor = data.cursor_with(&ReadOptions::new().fill_cache(false))?;
+    let mut cursor = data.with(ReadOptions::new().fill_cache(false)).cursor()?;
     let mut more = cursor.seek(from)?;
     while more {
         more = if is_page(cursor.key()) {
@@ -26,7 +26,7 @@ pub(super) fn visit(
 /// Lists some pages of collections.
 pub(super) fn pages(data: &Keyspace, from: &[u8]) -> esker::Result<PageList> {
     let (mut cursor, mut list) =
-        (data.cursor_with(&ReadOptions::new().fill_cache(false))?, PageList::default());
+        (data.with(ReadOptions::new().fill_cache(false)).cursor()?, PageList::default());
     let mut more = cursor.seek(from.max(PAGE_PREFIX))?;
     while more && is_page(cursor.key()) && list.keys.len() < 1000 {
         list.keys.push(cursor.key().to_vec());

@@ -35,7 +35,7 @@ use crate::status::{Code, Result};
 use crate::threads::Threads;
 use esker::locks::Origin;
 use esker::tools::KeptFiles;
-use esker::{Db, Slice, Snapshot};
+use esker::{Db, Readable, Slice, Snapshot};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -162,7 +162,7 @@ impl Store {
         let value = if options.reads_only_memory {
             family.get_from_memory(key, &engine)?
         } else {
-            family.shown(family.keyspace.get_with(key, &engine))?
+            family.shown(family.keyspace.with(&*engine).get(key))?
         };
         if let Some((statistics, began)) = began {
             statistics.count(
@@ -191,7 +191,7 @@ impl Store {
         }
         let mut values = Vec::with_capacity(keys.len());
         for keys in keys.chunk_by(is_same) {
-            let found = keys[0].0.keyspace.multi_get_with(keys.iter().map(|(_, key)| key), &engine);
+            let found = keys[0].0.keyspace.with(&engine).multi_get(keys.iter().map(|(_, key)| key));
             values.extend(found.into_iter().map(|stored| keys[0].0.shown(stored)));
         }
         options.within_limit(values)

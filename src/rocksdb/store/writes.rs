@@ -6,7 +6,7 @@ use crate::family::Family;
 use crate::options::WriteOptions;
 use crate::statistics::Timed;
 use crate::status::{Code, Result, Status};
-use esker::{Durability, WriteBatch};
+use esker::{Durability, Writable, WriteBatch};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
@@ -37,10 +37,10 @@ impl Store {
         self.check_space(write, key.len() + value.len())?;
         self.commit(options, (1, key.len() + value.len()), |engine| {
             let written = match write {
-                Write::Put => keyspace.put_with(key, &value, engine),
-                Write::Merge => keyspace.merge_with(key, &value, engine),
-                Write::Delete | Write::SingleDelete => keyspace.delete_with(key, engine),
-                Write::DeleteRange => keyspace.delete_range_with(key..&value[..], engine),
+                Write::Put => keyspace.with(engine).put(key, &value),
+                Write::Merge => keyspace.with(engine).merge(key, &value),
+                Write::Delete | Write::SingleDelete => keyspace.with(engine).delete(key),
+                Write::DeleteRange => keyspace.with(engine).delete_range(key..&value[..]),
                 Write::LogData => return Err(no_log_data()),
             };
             match written {
@@ -91,12 +91,12 @@ impl Store {
             let (keyspace, value) = (&family.keyspace, family.stored(write, key, value)?);
             self.check_space(write, key.len() + value.len())?;
             match write {
-                Write::Put => keyspace.put_to(&mut out, key, value),
-                Write::Merge => keyspace.merge_to(&mut out, key, value),
-                Write::Delete | Write::SingleDelete => keyspace.delete_to(&mut out, key),
-                Write::DeleteRange => keyspace.delete_range_to(&mut out, key..&value[..]),
+                Write::Put => out.keyspace(keyspace).put(key, value)?,
+                Write::Merge => out.keyspace(keyspace).merge(key, value)?,
+                Write::Delete | Write::SingleDelete => out.keyspace(keyspace).delete(key)?,
+                Write::DeleteRange => out.keyspace(keyspace).delete_range(key..&value[..])?,
                 Write::LogData => return Err(no_log_data()),
-            };
+            }
             Ok(())
         })?;
         Ok(out)

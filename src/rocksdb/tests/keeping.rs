@@ -332,7 +332,7 @@ fn a_backup_of_the_engine_has_the_options() {
     let [store, backups, restored] = ["store", "backups", "restored"].map(|name| root.path().join(name));
     drop(open(&store, FIFO));
     esker::Db::open(&store).unwrap().backup(&backups).unwrap();
-    esker::Backups::open(&backups).unwrap().restore(None, &restored).unwrap();
+    esker::tools::Backups::open(&backups).unwrap().restore(None, &restored).unwrap();
     let (_, families) = Store::latest_options(&restored).unwrap();
     assert_eq!(families[0].1.number("max_table_files_size"), Some(100 << 10));
 }
@@ -344,7 +344,7 @@ fn the_default_ttl_deletes_nothing_that_was_kept_without_it() {
     let db = esker::Db::builder().env(std::sync::Arc::new(env.clone())).open("old").unwrap();
     db.put([0], "v").and_then(|()| db.flush()).and_then(|()| db.close()).unwrap();
     let dir = tempfile::tempdir().unwrap();
-    for name in esker::Env::read_dir(&env, "old".as_ref()).unwrap() {
+    for name in esker::env::Env::read_dir(&env, "old".as_ref()).unwrap() {
         if let Ok(bytes) = env.read_file(Path::new("old").join(&name)) {
             std::fs::write(dir.path().join(name), bytes).unwrap();
         }

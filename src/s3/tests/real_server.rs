@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 use esker::random::Random;
-use esker::tools::{BackupPlace, ContinuousOptions};
-use esker::{Backups, Builder, Db, Durability, Error, WriteBatch};
+use esker::tools::{BackupPlace, Backups, ContinuousOptions};
+use esker::{Builder, Db, Durability, Error, WriteBatch};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -16,7 +16,8 @@ use super::protocol::Announcement;
 use crate::events::RestorePart;
 use crate::server::Server;
 use crate::tasks::HTTP_THREADS;
-use esker::{Db, Durability, Env as _, Error, KeyspaceOptions, LocalEnv, WriteOptions};
+use esker::env::{Env as _, LocalEnv};
+use esker::{Db, Durability, Error, KeyspaceOptions, Writable, WriteOptions};
 use std::{fs, io};
 
 const KEYSPACE: &str = "esker.restore";
@@ -123,11 +124,9 @@ fn old_file(db: &Db) -> Option<String> {
 }
 
 fn write(db: &Db, text: &str) -> esker::Result<()> {
-    db.keyspace_or_create(KEYSPACE, KeyspaceOptions::new())?.put_with(
-        KEY,
-        text,
-        WriteOptions::new(Durability::Synced),
-    )
+    db.keyspace_or_create(KEYSPACE, KeyspaceOptions::new())?
+        .with(WriteOptions::new(Durability::Synced))
+        .put(KEY, text)
 }
 
 async fn change(

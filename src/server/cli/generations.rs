@@ -3,8 +3,8 @@
 
 use super::failure::Failure;
 use crate::backup::place;
-use esker::tools::BackupPlace;
-use esker::{Backups, Error, Generation};
+use esker::Error;
+use esker::tools::{BackupPlace, Backups, Generation};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use std::collections::HashMap;

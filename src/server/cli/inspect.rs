@@ -4,7 +4,7 @@ use super::failure::{Outcome, RunResult};
 use super::key_files::KeyFiles;
 use super::output::Output;
 use clap::Args;
-use esker::{InspectOptions, Inspected};
+use esker::tools::{InspectOptions, Inspected};
 use esker_tools::pairs::escape::escaped;
 use esker_tools::pairs::jsonl::member;
 use serde_json::{Map, Value, json};

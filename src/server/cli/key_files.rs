@@ -4,7 +4,8 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, Args, Command, ValueHint};
 use esker::encryption::MasterKey;
-use esker::{Builder, Db, RepairOptions};
+use esker::tools::RepairOptions;
+use esker::{Builder, Db};
 use std::ffi::OsStr;
 
 /// Names the key of every command that is given no `--key-file`.

@@ -6,7 +6,8 @@ use super::pair_source::{PairSource, keyspaces_of_users};
 use super::scan::after_prefix;
 use super::store::{DurabilityChoice, KeyspaceName, Layout, Location, Text};
 use clap::Args;
-use esker::{ByLevel, Db, Keyspace, WriteBatch};
+use esker::options::ByLevel;
+use esker::{Db, Keyspace, Writable, WriteBatch};
 use esker_cluster::store::is_internal;
 use esker_tools::pairs::escape::{escape_into, escaped};
 use esker_tools::pairs::jsonl;
@@ -83,10 +84,14 @@ struct WriteTarget {
 impl WriteTarget {
     /// Opens the store, calls `fill` to build a batch, and writes the batch. If `create` is set, creates a
     /// missing store or keyspace.
-    fn write(&self, create: bool, fill: impl FnOnce(&Keyspace, &mut WriteBatch)) -> RunResult {
+    fn write(
+        &self,
+        create: bool,
+        fill: impl FnOnce(&Keyspace, &mut WriteBatch) -> esker::Result<()>,
+    ) -> RunResult {
         let (db, keyspace) = self.layout.open_keyspace(&self.location, &self.keyspace, create)?;
         let mut batch = WriteBatch::new();
-        fill(&keyspace, &mut batch);
+        fill(&keyspace, &mut batch)?;
         db.write(batch, self.durability.into())?;
         db.close()?;
         Ok(Outcome::Done)
@@ -112,9 +117,7 @@ pub(crate) struct Put {
 impl Put {
     pub(crate) fn run(&self) -> RunResult {
         let (key, value) = (self.key.bytes_or_raw(self.raw)?, self.value.bytes_or_raw(self.raw)?);
-        self.target.write(true, |keyspace, batch| {
-            keyspace.put_to(batch, &key, &value);
-        })
+        self.target.write(true, |keyspace, batch| batch.keyspace(keyspace).put(&key, &value))
     }
 }
 
@@ -134,9 +137,7 @@ pub(crate) struct Delete {
 impl Delete {
     pub(crate) fn run(&self) -> RunResult {
         let key = self.key.bytes_or_raw(self.raw)?;
-        self.target.write(false, |keyspace, batch| {
-            keyspace.delete_to(batch, &key);
-        })
+        self.target.write(false, |keyspace, batch| batch.keyspace(keyspace).delete(&key))
     }
 }
 
@@ -168,7 +169,7 @@ impl DeleteRange {
             if keyspace.range(range.clone()).keys().next().is_none() {
                 say("the range has no keys; write keys as `esker scan` prints them");
             }
-            keyspace.delete_range_to(batch, range);
+            batch.keyspace(keyspace).delete_range(range)
         })
     }
 

@@ -10,7 +10,7 @@ use super::output::{finish_with, say, say_plainly};
 use super::progress;
 use super::store::{DurabilityChoice, KeyspaceName, Layout, Location};
 use clap::Args;
-use esker::{Commit, Db, Keyspace, MAX_KEY_LEN, MAX_VALUE_LEN, WriteBatch, WriteOptions};
+use esker::{Commit, Db, Keyspace, MAX_KEY_LEN, MAX_VALUE_LEN, Writable, WriteBatch, WriteOptions};
 use esker_cluster::ring::Token;
 use esker_redis::value::time_of;
 use esker_tools::pairs::read::{
@@ -325,8 +325,8 @@ impl Loader<'_> {
             self.submit()?;
         }
         match expires_at {
-            Some(millis) => self.keyspace.put_expiring_to(&mut self.batch, key, value, time_of(millis)),
-            None => self.keyspace.put_to(&mut self.batch, key, value),
+            Some(millis) => self.batch.keyspace(&self.keyspace).put_expiring(key, value, time_of(millis))?,
+            None => self.batch.keyspace(&self.keyspace).put(key, value)?,
         };
         self.loaded.repeats.add(key);
         self.loaded.pairs += 1;

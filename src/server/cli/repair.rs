@@ -6,7 +6,8 @@ use super::progress;
 use super::store::Location;
 use clap::Args;
 use esker::encryption::MasterKey;
-use esker::{Db, Error, InspectOptions, Inspected, RepairReport};
+use esker::tools::{InspectOptions, Inspected, RepairReport};
+use esker::{Db, Error};
 use esker_cluster::formation;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -32,7 +33,7 @@ impl Repair {
         if !self.force {
             refuse_member(&self.location)?;
         }
-        let report = esker::repair(&self.location.db, self.location.keys.repair_options())?;
+        let report = esker::tools::repair(&self.location.db, self.location.keys.repair_options())?;
         spinner.finish_and_clear();
         print_line(if self.json { object(&report).to_string() } else { report.to_string() })?;
         Ok(if report.has_losses { Outcome::Negative } else { Outcome::Done })
@@ -69,7 +70,7 @@ fn members(dir: &Path, key: Option<MasterKey>) -> usize {
     let options = key.into_iter().fold(InspectOptions::new().entries(true), InspectOptions::encryption_key);
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     for path in paths.filter(|path| path.extension().is_some_and(|kind| kind == "wal" || kind == "sst")) {
-        let _ = esker::inspect(&path, options.clone(), &mut look);
+        let _ = esker::tools::inspect(&path, options.clone(), &mut look);
     }
     newest.1
 }

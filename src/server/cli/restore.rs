@@ -9,8 +9,8 @@ use super::progress;
 use super::time::{parse_time, utc};
 use crate::backup::for_replay;
 use clap::Args;
-use esker::tools::{RestoreWarning, Restored, Until};
-use esker::{Backups, Error, Generation};
+use esker::Error;
+use esker::tools::{Backups, Generation, RestoreWarning, Restored, Until};
 use std::path::PathBuf;
 use std::time::SystemTime;
 

@@ -27,7 +27,7 @@ impl Stats {
 
 /// Formats the table statistics of each keyspace as text. Leaves out the counters, which restart at zero
 /// whenever a process opens the store.
-fn text(stats: &esker::Stats) -> String {
+fn text(stats: &esker::stats::Stats) -> String {
     let all = stats.to_string();
     let is_of_keyspace = |line: &&str| line.starts_with("keyspace ") || line.starts_with("  ");
     let mut lines: Vec<String> = all.lines().take_while(is_of_keyspace).map(str::to_owned).collect();
@@ -37,14 +37,14 @@ fn text(stats: &esker::Stats) -> String {
     lines.join("\n")
 }
 
-pub(super) fn encryption(stats: &esker::EncryptionStats) -> Value {
+pub(super) fn encryption(stats: &esker::stats::EncryptionStats) -> Value {
     json!({
         "old_keys": stats.old_keys, "has_plain_files": stats.has_plain_files, "current_bytes": stats.current_bytes,
         "old_bytes": stats.old_bytes, "plain_bytes": stats.plain_bytes,
     })
 }
 
-fn keyspace(stats: &esker::KeyspaceStats) -> Value {
+fn keyspace(stats: &esker::stats::KeyspaceStats) -> Value {
     let levels = stats.levels.iter().map(|l| {
         json!({
             "level": l.level, "runs": l.runs, "tables": l.tables, "bytes": l.bytes, "entries": l.entries,
@@ -54,9 +54,9 @@ fn keyspace(stats: &esker::KeyspaceStats) -> Value {
     json!({ "entries": stats.entries, "sealed_memtables": stats.sealed_memtables, "levels": Value::from_iter(levels) })
 }
 
-/// Converts [`esker::Stats`] to a JSON object with the same field names. The keyspaces become an object keyed
-/// by name.
-fn object(stats: &esker::Stats) -> Value {
+/// Converts [`esker::stats::Stats`] to a JSON object with the same field names. The keyspaces become an
+/// object keyed by name.
+fn object(stats: &esker::stats::Stats) -> Value {
     let keyspaces: serde_json::Map<String, Value> =
         stats.keyspaces.iter().map(|k| (k.name.clone(), keyspace(k))).collect();
     json!({

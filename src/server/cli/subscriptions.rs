@@ -4,7 +4,7 @@ use super::failure::{Outcome, RunResult};
 use super::output::{finish_with, print_line, say};
 use super::store::{Layout, Location, open_for_reading};
 use clap::Args;
-use esker::Subscription;
+use esker::changes::Subscription;
 use esker_tools::size::human_size;
 use serde_json::{Value, json};
 

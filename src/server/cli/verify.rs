@@ -5,7 +5,8 @@ use super::output::{print_line, say};
 use super::progress;
 use super::store::{Location, open_for_reading, open_other, torn_sentence};
 use clap::Args;
-use esker::{Db, Error, VerifyReport};
+use esker::tools::VerifyReport;
+use esker::{Db, Error};
 use esker_migrate::{Source, SourceOptions};
 use esker_tools::size::human_size;
 

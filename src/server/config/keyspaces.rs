@@ -1,7 +1,8 @@
 //! `[keyspaces.NAME]`: the format and compression of a keyspace's tables. These options can be set only in
 //! the configuration file.
 
-use esker::{ByLevel, Compression, KeyspaceOptions};
+use esker::KeyspaceOptions;
+use esker::options::{ByLevel, Compression};
 use std::collections::BTreeMap;
 
 /// The options of each keyspace, by keyspace name.

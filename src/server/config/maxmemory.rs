@@ -1,7 +1,7 @@
 //! The values of `maxmemory` and `maxmemory-policy`, spelled as in Redis.
 
 use super::value::{self, InvalidValue};
-use esker::Eviction;
+use esker::memory::Eviction;
 use esker_tools::size::split_number;
 
 const POLICIES: [(&str, Eviction); 4] = [

@@ -1,6 +1,6 @@
 //! Default memory limits. Each is a fraction of the machine's memory, or of the cgroup's limit.
 
-use esker::{Env as _, LocalEnv};
+use esker::env::{Env as _, LocalEnv};
 
 const MIN_DEFAULT: u64 = 256 << 20;
 const MAX_DEFAULT: u64 = 1 << 30;

@@ -25,7 +25,9 @@ pub(crate) use value::{
 };
 
 use crate::tls::{Port, TlsFiles};
-use esker::{Durability, Eviction, TableIo};
+use esker::Durability;
+use esker::memory::Eviction;
+use esker::options::TableIo;
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::request::Level;
 use std::collections::BTreeSet;

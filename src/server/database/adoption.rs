@@ -18,7 +18,7 @@
 use super::replicated::ReplicatedKeyspace;
 use crate::tasks;
 use esker::encryption::shown;
-use esker::{Db, Durability, Keyspace, KeyspaceOptions, Slice, WriteBatch, WriteOptions};
+use esker::{Db, Durability, Keyspace, KeyspaceOptions, Slice, Writable, WriteBatch, WriteOptions};
 use esker_cluster::causality::{ConflictMode, Context};
 use esker_cluster::request::{Level, Response};
 use esker_cluster::store::{Change, KeyspaceId, MAX_USER_KEY_LEN, counted_pair_bytes};
@@ -98,14 +98,14 @@ fn stage_keyspace(db: &Db, name: &str) -> esker::Result<Keyspace> {
 }
 
 fn record_stage(plain: &PlainKeyspace, name: &str, stage: &[u8]) -> esker::Result<()> {
-    stage_keyspace(plain.db(), name)?.put_with(STAGE, stage, WriteOptions::new(Durability::Synced))
+    stage_keyspace(plain.db(), name)?.with(WriteOptions::new(Durability::Synced)).put(STAGE, stage)
 }
 
 /// The last step: deletes the plain pairs together with the stage.
 pub(super) fn remove(plain: &PlainKeyspace, name: &str) -> esker::Result<()> {
     let mut batch = WriteBatch::new();
-    plain.data().delete_range_to(&mut batch, ..);
-    stage_keyspace(plain.db(), name)?.delete_to(&mut batch, STAGE);
+    batch.keyspace(&plain.data()).delete_range(..)?;
+    batch.keyspace(&stage_keyspace(plain.db(), name)?).delete(STAGE)?;
     plain.db().write(batch, Durability::Synced)
 }
 

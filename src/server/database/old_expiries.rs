@@ -6,7 +6,7 @@
 //! old format remains in backups, and in stores that no newer server has opened. So tools read expiries
 //! through [`ExpiryLookup`].
 
-use esker::{Db, Durability, Keyspace, WriteBatch, WriteOptions};
+use esker::{Db, Durability, Keyspace, Writable, WriteBatch, WriteOptions};
 use esker_redis::value::{millis_of, time_of};
 
 /// Name suffixes of auxiliary keyspaces, which hold data about another keyspace. The server does not serve
@@ -45,15 +45,15 @@ pub(super) fn migrate(db: &Db, data: &Keyspace) -> esker::Result<()> {
         match data.get(&key)? {
             // Write a large value on its own: a single put may exceed the size limit of a batch.
             Some(value) if value.len() > BATCH_BYTES => {
-                data.put_expiring_with(&key, value, time_of(at), buffered)?;
+                data.with(buffered).put_expiring(&key, value, time_of(at))?;
                 if !data.options().log {
                     data.flush()?;
                 }
             }
-            Some(value) => _ = data.put_expiring_to(&mut batch, &key, value, time_of(at)),
+            Some(value) => _ = batch.keyspace(&data).put_expiring(&key, value, time_of(at))?,
             None => {}
         }
-        old.delete_to(&mut batch, &key);
+        batch.keyspace(&old).delete(&key)?;
         if batch.byte_len() >= BATCH_BYTES {
             db.write(std::mem::take(&mut batch), Durability::Buffered)?;
         }

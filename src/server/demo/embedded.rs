@@ -1,7 +1,7 @@
 //! The first step of the demonstration: the engine as a library in this process. Every result is checked.
 
 use super::narrator::{DemoError, Narrator, StepResult};
-use esker::{Db, Keyspace, KeyspaceOptions};
+use esker::{Db, Keyspace, KeyspaceOptions, Readable, Writable};
 use std::path::Path;
 use std::time::Instant;
 
@@ -80,8 +80,9 @@ fn scan<'a>(db: &Db, prefix: &str, pairs: &[(&'a str, &'a str)]) -> StepResult<V
 fn count(db: &Db, counts: &Keyspace, keys: &[&str]) -> StepResult<()> {
     for key in keys {
         db.transaction(|tx| {
-            let sum = number(tx.get_in(counts, CAPITALS)?.as_deref()) + usize::from(tx.get(key)?.is_some());
-            tx.put_in(counts, CAPITALS, sum.to_string())
+            let sum =
+                number(tx.keyspace(counts).get(CAPITALS)?.as_deref()) + usize::from(tx.get(key)?.is_some());
+            tx.keyspace(counts).put(CAPITALS, sum.to_string())
         })?;
     }
     Ok(())

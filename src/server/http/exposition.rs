@@ -201,11 +201,6 @@ fn store(page: &mut Exposition, server: &Server, shows_names: bool) {
         ("compactions", "Compactions done.", stats.compactions),
         ("fsyncs", "Syncs of files.", stats.fsyncs),
         ("stalls", "Times that a write had to wait.", stats.stalls),
-        (
-            "stalled_microseconds",
-            "The earlier name of esker_store_stalled_seconds_total.",
-            stats.stalled_micros,
-        ),
         ("slowed_writes", "Writes that were slowed down.", stats.slowed),
         ("gets", "Point lookups.", stats.gets),
         ("hits", "Point lookups that found a value.", stats.hits),

@@ -25,7 +25,7 @@ struct Totals {
     /// The requests that took up to each of the [`BOUNDS`], and then all.
     requests: Vec<u64>,
     errors: u64,
-    store: esker::Stats,
+    store: esker::stats::Stats,
 }
 
 impl Totals {

@@ -83,7 +83,7 @@ fn store(server: &Server) -> Value {
 }
 
 /// A cache has its pairs in memory, and `maxmemory` is its budget.
-fn memory(server: &Server, stats: &esker::Stats) -> Value {
+fn memory(server: &Server, stats: &esker::stats::Stats) -> Value {
     match server.served_db().memory_usage() {
         Some(usage) => json!({ "budget_bytes": server.config.maxmemory, "pair_bytes": usage.used_bytes }),
         None => json!({
@@ -97,8 +97,8 @@ fn memory(server: &Server, stats: &esker::Stats) -> Value {
 }
 
 /// The LSM tree of one of the engine's keyspaces.
-fn of_tree(keyspace: &esker::KeyspaceStats) -> Value {
-    let of_level = |level: &esker::LevelStats| json!({ "level": level.level, "runs": level.runs, "tables": level.tables, "bytes": level.bytes, "formats": level.formats });
+fn of_tree(keyspace: &esker::stats::KeyspaceStats) -> Value {
+    let of_level = |level: &esker::stats::LevelStats| json!({ "level": level.level, "runs": level.runs, "tables": level.tables, "bytes": level.bytes, "formats": level.formats });
     let filled = keyspace.memtables.iter().filter(|(_, entries)| *entries > 0);
     json!({
         "keyspace": keyspace.name,

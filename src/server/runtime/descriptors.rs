@@ -4,7 +4,7 @@
 //! system allows, less a reserve for the store.
 
 use crate::{http, rpc};
-use esker::{Env as _, LocalEnv};
+use esker::env::{Env as _, LocalEnv};
 
 /// The number of file descriptors reserved for the store and for HTTP and gRPC connections, under this limit.
 /// The first summand is for tables that are read with `pread`.

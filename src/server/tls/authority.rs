@@ -6,7 +6,7 @@
 use super::connect::host_of;
 use super::credentials::Credentials;
 use super::files::{Contents, TlsFiles};
-use esker::{Env as _, LocalEnv};
+use esker::env::{Env as _, LocalEnv};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,

@@ -7,7 +7,7 @@ use super::runner::{Plan, Progress};
 use super::store::{Engine, Result};
 use super::workload::Workload;
 use crate::size::{count_within, disk_bytes};
-use esker::{Db, Keyspace};
+use esker::{Db, Keyspace, Writable};
 use std::path::Path;
 
 /// The size of the workloads.
@@ -87,7 +87,7 @@ impl<'a> Session<'a> {
 
     /// Stores in the marker that the first `records` records have been written.
     fn mark(&self, records: u64) -> esker::Result<()> {
-        self.engine.keyspace.put_with(MARKER, records.to_string(), self.engine.write)
+        self.engine.keyspace.with(self.engine.write).put(MARKER, records.to_string())
     }
 
     fn measure(&self, workload: Workload, progress: Progress<'_>) -> Result<Report> {

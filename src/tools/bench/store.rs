@@ -1,6 +1,6 @@
 //! [`Store`]: what the workloads need of a store. [`Engine`] is Esker as one.
 
-use esker::{Keyspace, WriteOptions};
+use esker::{Keyspace, Writable, WriteOptions};
 
 /// A result with an error of a store, or with [`Wrong`](super::Wrong).
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -43,11 +43,11 @@ pub struct Engine {
 
 impl Store for Engine {
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
-        Ok(self.keyspace.put_with(key, value, self.write)?)
+        Ok(self.keyspace.with(self.write).put(key, value)?)
     }
 
     fn delete(&self, key: &[u8]) -> Result<()> {
-        Ok(self.keyspace.delete_with(key, self.write)?)
+        Ok(self.keyspace.with(self.write).delete(key)?)
     }
 
     fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<bool> {

@@ -1,10 +1,12 @@
 //! Damage that comes after a read has found the bytes intact.
 
 use super::STORE;
+use esker::env::Env;
+use esker::options::ByLevel;
 use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{BackupPlace, Backups};
-use esker::{Builder, ByLevel, Db, Env, KeyspaceOptions, MIN_MEMORY_BUDGET};
+use esker::{Builder, Db, KeyspaceOptions, MIN_MEMORY_BUDGET};
 use esker_format_leveldb::LevelDbFormat;
 use esker_format_rocksdb::RocksDbFormat;
 use esker_migrate::{Engine, Export};

@@ -1,9 +1,10 @@
 //! A damaged table stays where it is, and the overwrites above it are still compacted with each other.
 
 use super::STORE;
+use esker::options::CompactionStrategy;
 use esker::random::Random;
 use esker::testing::SimEnv;
-use esker::{CompactionStrategy, Db, KeyspaceOptions};
+use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;
 
 /// The keys fill about five memtables.

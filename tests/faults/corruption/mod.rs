@@ -15,10 +15,9 @@ mod unreadable;
 mod unsynced;
 mod wrong_compactions;
 
+use esker::options::{ByLevel, CompactionStrategy, TableIo};
 use esker::testing::SimEnv;
-use esker::{
-    ByLevel, CompactionStrategy, Db, Durability, Error, KeyspaceOptions, Slice, TableIo, WriteBatch,
-};
+use esker::{Db, Durability, Error, KeyspaceOptions, Slice, Writable, WriteBatch};
 use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -62,7 +61,7 @@ fn store() -> (SimEnv, Content) {
         let mut batch = WriteBatch::new();
         for i in from..from + count {
             let (key, value) = (format!("key{i:03}"), format!("{value}{i}"));
-            keyspace.put_to(&mut batch, &key, &value);
+            batch.keyspace(&keyspace).put(&key, &value).unwrap();
             content.insert((name.to_owned(), key.into_bytes()), value.into_bytes());
         }
         db.write(batch, Durability::Synced).unwrap();
@@ -73,7 +72,7 @@ fn store() -> (SimEnv, Content) {
     db.compact(..).unwrap();
     put(&db, "default", 30, 60, "second");
     let mut deletes = WriteBatch::new();
-    deletes.delete("key001").delete_range("key010", "key020");
+    deletes.delete("key001").keyspace(&db).delete_range("key010".."key020").unwrap();
     db.write(deletes, Durability::Synced).unwrap();
     db.flush().unwrap();
     while db.step_background().unwrap() {}
@@ -103,7 +102,7 @@ fn unflushed() -> (SimEnv, Content) {
         for name in ["default", "other"] {
             let (key, value) = (format!("key{session:03}"), format!("{name}{session}"));
             let mut batch = WriteBatch::new();
-            db.keyspace(name).unwrap().put_to(&mut batch, &key, &value);
+            batch.keyspace(&db.keyspace(name).unwrap()).put(&key, &value).unwrap();
             db.write(batch, Durability::Synced).unwrap();
             content.insert((name.to_owned(), key.into_bytes()), value.into_bytes());
         }
@@ -242,7 +241,7 @@ fn every_cut() {
 
 #[test]
 fn every_file_gone() {
-    use esker::Env;
+    use esker::env::Env;
     for (env, content) in [store(), unflushed()] {
         for (file, _) in env.files().into_iter().filter(|(path, _)| !path.ends_with("LOCK")) {
             let damaged = env.kill();

@@ -1,9 +1,12 @@
 //! Scrubbing finds damage that no read has met, and keeps to its rate.
 
 use super::STORE;
+use esker::env::{Background, Env};
+use esker::options::{ByLevel, TableIo};
 use esker::random::Random;
+use esker::stats::Event;
 use esker::testing::{CrashMode, Fault, Op, SimEnv};
-use esker::{Background, Builder, ByLevel, Db, Env, Event, KeyspaceOptions, TableIo};
+use esker::{Builder, Db, KeyspaceOptions};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 

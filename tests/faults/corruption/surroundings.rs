@@ -1,7 +1,8 @@
 //! Changes to the directory of an open store: it is moved, the link to it is switched, or its LOCK is
 //! removed. The store stays in its directory, and lets no other store write there.
 
-use esker::{Db, Error, Event, MIN_MEMORY_BUDGET};
+use esker::stats::Event;
+use esker::{Db, Error, MIN_MEMORY_BUDGET};
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -89,7 +90,7 @@ fn a_removed_lock_lets_nobody_in() {
         assert!(matches!(refused, Err(Error::Locked { .. })));
     }
     assert!(matches!(Db::destroy(dir.path()), Err(Error::Locked { .. })));
-    let repaired = esker::repair(dir.path(), esker::RepairOptions::new());
+    let repaired = esker::tools::repair(dir.path(), esker::tools::RepairOptions::new());
     assert!(matches!(repaired, Err(Error::Locked { .. })));
     hear(
         &events,

@@ -2,8 +2,10 @@
 //! unreadable part can be given up.
 
 use super::STORE;
+use esker::env::Env as _;
+use esker::options::CompactionStrategy;
 use esker::testing::SimEnv;
-use esker::{CompactionStrategy, Db, Durability, Env as _, Error, KeyspaceOptions, WriteBatch};
+use esker::{Db, Durability, Error, KeyspaceOptions, ReadOptions, Readable, Writable, WriteBatch};
 use std::sync::Arc;
 
 const KEYS: u32 = 400;
@@ -72,8 +74,8 @@ fn a_compaction_leaves_a_damaged_table_out_until_it_is_given_up() {
     write(&db, lost[..1].iter().copied(), "copied").unwrap();
     assert!(db.range(..).any(|entry| entry.is_err()));
     let readable: Vec<String> = db
-        .snapshot()
-        .readable_in(&db, ..)
+        .with(ReadOptions::new().snapshot(&db.snapshot()).skip_damaged(true))
+        .range(..)
         .map(|entry| String::from_utf8(entry.unwrap().0.to_vec()).unwrap())
         .collect();
     let is_readable =
@@ -123,7 +125,7 @@ fn runs_that_are_stuck_behind_a_damaged_table_stop_no_writer() {
     for round in 0..100 {
         step(&db);
         let options = esker::WriteOptions::new(Durability::Buffered).no_stall(true);
-        db.put_with(key(1), round.to_string(), options).unwrap();
+        db.with(options).put(key(1), round.to_string()).unwrap();
         db.flush().unwrap();
     }
     let runs = db.stats().keyspaces[0].levels[0].runs;
@@ -187,7 +189,11 @@ fn the_keys_of_a_lost_table_fail_until_it_is_given_up() {
         assert_eq!(db.get(key(4)).unwrap().unwrap(), "copied4");
         assert_eq!(db.get(key(300)).unwrap().unwrap(), "old300");
         assert!(db.range(..).any(|entry| entry.is_err()));
-        let listed = db.snapshot().readable_in(&db, ..).filter(Result::is_ok).count();
+        let listed = db
+            .with(ReadOptions::new().snapshot(&db.snapshot()).skip_damaged(true))
+            .range(..)
+            .filter(Result::is_ok)
+            .count();
         assert_eq!(listed, KEYS as usize);
         db.give_up_unreadable(db.unreadable_tables()[0].number);
         step(&db);

@@ -5,11 +5,9 @@
 //! fails changes no table.
 
 use super::STORE;
+use esker::options::{ByLevel, CompactionStrategy, Recovery};
 use esker::testing::SimEnv;
-use esker::{
-    Builder, ByLevel, CompactionStrategy, Db, Durability, Error, KeyspaceOptions, MIN_MEMORY_BUDGET,
-    Recovery, WriteBatch,
-};
+use esker::{Builder, Db, Durability, Error, KeyspaceOptions, MIN_MEMORY_BUDGET, Writable, WriteBatch};
 use esker_table::codec::Compression;
 use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
@@ -76,9 +74,9 @@ impl Writer {
         }
         let mut batch = WriteBatch::new();
         let handle = self.db.keyspace(keyspace).unwrap();
-        handle.put_to(&mut batch, &key, &value);
+        batch.keyspace(&handle).put(&key, &value).unwrap();
         // This second entry shows whether a batch was recovered only in part.
-        handle.put_to(&mut batch, "newest", &key);
+        batch.keyspace(&handle).put("newest", &key).unwrap();
         self.db.write(batch, durability).unwrap();
         let map = self.content.get_mut(keyspace).unwrap();
         map.insert(b"newest".to_vec(), key.clone());

@@ -1,8 +1,10 @@
 //! A compaction with a wrong result: the collector's factory notices it, and the old tables stay.
 
 use super::STORE;
+use esker::hooks::{Collector, CollectorFactory};
+use esker::stats::Event;
 use esker::testing::SimEnv;
-use esker::{Collector, CollectorFactory, Db, Error, Event, KeyspaceOptions};
+use esker::{Db, Error, KeyspaceOptions};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 

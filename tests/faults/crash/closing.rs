@@ -2,7 +2,7 @@
 //! leave behind.
 
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Db, Durability, Error, KeyspaceOptions, MIN_MEMORY_BUDGET, WriteBatch, WriteOptions};
+use esker::{Db, Durability, Error, KeyspaceOptions, MIN_MEMORY_BUDGET, Writable, WriteBatch, WriteOptions};
 use std::sync::Arc;
 
 fn open(env: &SimEnv) -> Result<Db, Error> {
@@ -102,7 +102,7 @@ fn what_the_manifest_names_is_on_disk_whatever_was_flushed() {
     // The next write goes to a segment that has no file yet. Once `other` is dropped, nothing needs an
     // older segment.
     let mut batch = WriteBatch::new();
-    other.put_to(&mut batch, "key", "value");
+    batch.keyspace(&other).put("key", "value").unwrap();
     let known = segments(&env);
     db.submit(&batch, WriteOptions::new(Durability::Synced)).unwrap();
     assert_eq!(segments(&env), known, "the next segment has no file yet");

@@ -1,7 +1,7 @@
 //! A flush syncs the log if other keyspaces have unflushed entries in it, and only then.
 
 use esker::testing::{CrashMode, SimEnv};
-use esker::{DEFAULT_KEYSPACE_NAME, Db, KeyspaceOptions, WriteBatch};
+use esker::{DEFAULT_KEYSPACE_NAME, Db, KeyspaceOptions, Writable, WriteBatch};
 use std::sync::Arc;
 
 fn open(env: &SimEnv) -> Db {
@@ -23,8 +23,8 @@ fn the_log_is_synced_for_what_other_keyspaces_have_in_it_and_for_nothing_else() 
         let other = db.create_keyspace("other", KeyspaceOptions::new()).unwrap();
         if shared {
             let mut batch = WriteBatch::new();
-            other.put_to(&mut batch, "half", "of a batch");
-            default.put_to(&mut batch, "half", "of a batch");
+            batch.keyspace(&other).put("half", "of a batch").unwrap();
+            batch.keyspace(&default).put("half", "of a batch").unwrap();
             db.write(batch, esker::Durability::Buffered).unwrap();
         }
         for i in 0..50u32 {

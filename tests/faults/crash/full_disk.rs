@@ -1,8 +1,9 @@
 //! A disk that is full for a while. Acknowledged writes stay, failed operations leave no files behind, and
 //! writing resumes once there is space.
 
+use esker::stats::Event;
 use esker::testing::{CrashMode, Fault, Op, SimEnv};
-use esker::{Db, Durability, Error, Event, MIN_MEMORY_BUDGET, WriteBatch};
+use esker::{Db, Durability, Error, MIN_MEMORY_BUDGET, WriteBatch};
 use esker_test_depth::by_depth;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -215,8 +216,9 @@ fn a_repair_that_does_not_fit_takes_nothing() {
     let tables = env.files().into_iter().filter(|(path, _)| path.ends_with(".sst"));
     let (largest, len) = tables.max_by_key(|(_, len)| *len).unwrap();
     env.flip(&largest, len / 2, 1).unwrap();
-    let repair =
-        |env: &SimEnv| esker::repair("store", esker::RepairOptions::new().env(Arc::new(env.clone())));
+    let repair = |env: &SimEnv| {
+        esker::tools::repair("store", esker::tools::RepairOptions::new().env(Arc::new(env.clone())))
+    };
     let probe = env.kill();
     assert!(!repair(&probe).unwrap().damaged_tables.is_empty());
     let mut refused = 0;

@@ -1,8 +1,9 @@
 //! A device whose syncs hang: only callers that asked for a sync wait, and readers do not. Also tests the
 //! callbacks of submitted writes, deferred writes, and closing on several threads.
 
+use esker::env::Background;
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Background, Db, Durability, WriteBatch, WriteOptions};
+use esker::{Db, Durability, WriteBatch, WriteOptions};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;

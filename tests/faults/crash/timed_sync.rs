@@ -1,8 +1,9 @@
 //! What is durable by default, and when.
 
+use esker::env::Background;
 use esker::memory::Pool;
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Atomic, Background, Builder, Db, Durability};
+use esker::{Atomic, Builder, Db, Durability};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
 //! A power loss may leave a torn tail of writes that were never synced. The store cuts off the tail and
 //! reports it, or refuses to open, as the user chose.
 
+use esker::options::Recovery;
 use esker::testing::{CrashMode, SimEnv};
-use esker::{Db, Durability, Error, Recovery, WriteBatch};
+use esker::{Db, Durability, Error, WriteBatch};
 use std::sync::Arc;
 
 fn open(env: &SimEnv, recovery: Recovery) -> Result<Db, Error> {

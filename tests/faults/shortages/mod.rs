@@ -3,9 +3,10 @@
 #[cfg(target_os = "linux")]
 mod real;
 
+use esker::options::TableIo;
 use esker::random::Random;
 use esker::testing::{Fault, Op, SimEnv};
-use esker::{Db, Error, KeyspaceOptions, TableIo};
+use esker::{Db, Error, KeyspaceOptions};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Shortages under the limits of a real process.
 
+use esker::options::{ByLevel, TableIo};
 use esker::random::Random;
-use esker::{ByLevel, Db, KeyspaceOptions, TableIo};
+use esker::{Db, KeyspaceOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -2,9 +2,10 @@
 
 use super::buckets::opened;
 use super::{Contents, builder, contents};
+use esker::env::Env;
 use esker::testing::SimEnv;
 use esker::tools::{Backups, ContinuousBackup, ContinuousOptions, Restored, Until};
-use esker::{Db, Env, Error};
+use esker::{Db, Error};
 use esker_tests::bucket::SimBucket;
 use std::time::{Duration, SystemTime};
 

@@ -1,9 +1,10 @@
 //! Generations in a bucket.
 
 use super::{Contents, builder, contents, restored, write_day};
+use esker::env::Env;
 use esker::testing::SimEnv;
-use esker::tools::Bucket;
-use esker::{BackupSource, Backups, ClusterBackup, Db, Env, Error};
+use esker::tools::{BackupSource, Backups, Bucket, ClusterBackup};
+use esker::{Db, Error};
 use esker_tests::bucket::{SimBucket, Weather};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -4,7 +4,8 @@
 use super::{Contents, backups, builder, contents, files, restored, write_day};
 use esker::operator::Append;
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Backups, Db, Error, KeyspaceOptions, Result};
+use esker::tools::Backups;
+use esker::{Db, Error, KeyspaceOptions, Result, Writable};
 use esker_test_depth::by_depth;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -54,7 +55,7 @@ fn write_mixed_day(db: &Db, day: u8) {
         db.keyspace_or_create("merged", KeyspaceOptions::new().merge_operator(Arc::new(Append))).unwrap();
     let transact = |part: u8| {
         db.transaction(|tx| {
-            tx.merge_in(&merged, "parts", [day, part])?;
+            tx.keyspace(&merged).merge("parts", [day, part])?;
             tx.put_expiring([b'e', day, part], "alive", Duration::from_secs(3600))?;
             tx.put_expiring([day, part], "expired", SystemTime::UNIX_EPOCH + Duration::from_millis(1))
         })
@@ -163,8 +164,8 @@ fn a_restored_store_never_keeps_the_mark_of_an_unfinished_restore() {
     let check = |env: &SimEnv, _| {
         let has = |name| env.read_file(format!("restored/{name}")).is_ok();
         if has("unfinished-restore") {
-            let options = esker::RepairOptions::new().env(std::sync::Arc::new(env.clone()));
-            assert!(esker::repair("restored", options).is_err(), "half of a store was repaired");
+            let options = esker::tools::RepairOptions::new().env(std::sync::Arc::new(env.clone()));
+            assert!(esker::tools::repair("restored", options).is_err(), "half of a store was repaired");
         }
         assert!(!(has("CURRENT") && has("unfinished-restore")));
     };

@@ -1,8 +1,10 @@
 //! What generations have and share, and what happens to damaged files and wrong directories.
 
 use super::{backups, builder, contents, files, restored, write_day};
+use esker::env::{Env, LockMode};
 use esker::testing::{Op, SimEnv};
-use esker::{Backups, Db, Durability, Env, Error, KeyspaceOptions, LockMode, WriteBatch};
+use esker::tools::Backups;
+use esker::{Db, Durability, Error, KeyspaceOptions, Writable, WriteBatch};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -207,7 +209,7 @@ fn directories_with_other_files_are_left_alone() {
         assert!(matches!(refused, Err(Error::Invalid { .. })));
     }
 
-    let restoring = esker::LocalEnv.lock(&path("backups/ESKER-BACKUPS"), LockMode::Shared).unwrap();
+    let restoring = esker::env::LocalEnv.lock(&path("backups/ESKER-BACKUPS"), LockMode::Shared).unwrap();
     for refused in [db.backup(path("backups")).map(drop), backups.remove(1)] {
         assert!(refused.unwrap_err().to_string().contains("uses these backups"));
     }
@@ -229,7 +231,8 @@ fn each_generation_is_one_moment_of_a_store_that_is_being_written() {
         scope.spawn(|| {
             for i in (1..20_000u64).take_while(|_| !is_done.load(Ordering::Relaxed)) {
                 let mut batch = WriteBatch::new();
-                cache.put_to(&mut batch, "last", i.to_be_bytes()).put(i.to_be_bytes(), [7; 200]);
+                batch.keyspace(&cache).put("last", i.to_be_bytes()).unwrap();
+                batch.put(i.to_be_bytes(), [7; 200]);
                 db.write(batch, Durability::Buffered).unwrap();
             }
         });
@@ -276,7 +279,7 @@ fn a_backup_replaces_damaged_copies_of_the_log_and_the_manifest() {
 #[test]
 fn the_check_of_a_table_reads_many_blocks_at_a_time() {
     let env = SimEnv::new();
-    let db = builder(&env).table_io(esker::TableIo::Pread).open("store").unwrap();
+    let db = builder(&env).table_io(esker::options::TableIo::Pread).open("store").unwrap();
     let noise = |i: u32| xxhash_rust::xxh3::xxh3_128(&i.to_le_bytes()).to_le_bytes();
     db.ingest(|table| (0..100_000u32).try_for_each(|i| table.put(i.to_be_bytes(), noise(i)))).unwrap();
     env.start_trace();

@@ -2,9 +2,10 @@
 
 use super::backed::{Backed, HOUR};
 use super::{backups, builder};
+use esker::env::Env;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{Backups, Bucket, ContinuousOptions, RestoreWarning, Restored, Until};
-use esker::{Db, Durability, Env, Error};
+use esker::{Db, Durability, Error};
 use esker_tests::bucket::Weather;
 use std::sync::Arc;
 
@@ -334,7 +335,7 @@ fn a_repaired_store_does_not_take_the_place_of_its_backups() {
         .filter(|file| file.extension().is_some_and(|kind| kind == "sst"))
         .try_for_each(std::fs::remove_file)
         .unwrap();
-    esker::repair(path("store"), esker::RepairOptions::new()).unwrap();
+    esker::tools::repair(path("store"), esker::tools::RepairOptions::new()).unwrap();
     run("later");
     run("last");
     let histories = Backups::open(path("backups")).unwrap().histories().unwrap();

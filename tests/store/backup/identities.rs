@@ -1,6 +1,7 @@
 //! `keep_newest` removes a generation only if a newer one is known to be of the same store.
 
-use esker::{Backups, Db};
+use esker::Db;
+use esker::tools::Backups;
 use std::fs;
 use std::path::{Path, PathBuf};
 

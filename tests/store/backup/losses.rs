@@ -4,9 +4,12 @@ use super::backed::{Backed, HOUR, PATIENCE};
 use super::buckets::opened;
 use super::histories::{has_rivals, result, with_writes};
 use super::{backups, builder, files, write_day};
+use esker::Error;
+use esker::env::Env;
 use esker::testing::SimEnv;
-use esker::tools::{BackupPlace, Bucket, BucketEntry, ContinuousOptions, RestoreWarning, Until};
-use esker::{Backups, Env, Error, RepairOptions};
+use esker::tools::{
+    BackupPlace, Backups, Bucket, BucketEntry, ContinuousOptions, RepairOptions, RestoreWarning, Until,
+};
 use esker_tests::bucket::SimBucket;
 use std::io;
 use std::ops::Range;
@@ -124,7 +127,7 @@ fn single_backups_of_a_repaired_store_replace_no_earlier_one() {
         run(1);
         past(&env);
         env.remove_file(files(&env, "/store/", ".sst")[0].as_ref()).unwrap();
-        esker::repair("store", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
+        esker::tools::repair("store", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
         assert_eq!([run(2), run(3)], [vec![], vec![2]], "{kind}");
         let restored = backups(&env).restore(None, "restored");
         assert!(matches!(restored, Err(Error::Invalid { option: "history", .. })), "{kind}: {restored:?}");

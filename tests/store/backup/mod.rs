@@ -12,8 +12,10 @@ mod losses;
 mod outages;
 mod pruning;
 
+use esker::env::Env;
 use esker::testing::SimEnv;
-use esker::{Backups, Builder, Db, Env};
+use esker::tools::Backups;
+use esker::{Builder, Db};
 use std::path::Path;
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use super::backed::{Backed, PATIENCE};
 use super::{builder, files};
 use crate::noise;
-use esker::Background;
+use esker::env::Background;
 use esker::stats::Event;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{ContinuousOptions, RestoreWarning, Until};

@@ -3,7 +3,7 @@
 use super::backed::{Backed, HOUR, PATIENCE};
 use super::buckets::opened;
 use super::{backups, builder, files, write_day};
-use esker::Background;
+use esker::env::Background;
 use esker::testing::SimEnv;
 use esker::tools::{Bucket, ContinuousOptions};
 use esker_tests::bucket::SimBucket;
@@ -121,7 +121,7 @@ fn nothing_is_removed_if_what_was_to_stay_has_gone_meanwhile() {
     (0..2).for_each(|_| drop(db.backup(bucket.place()).unwrap()));
     let (once, other) = (Once::new(), opened(&env, &bucket));
     let place = bucket.place().on_progress(move |_| once.call_once(|| other.remove(2).unwrap()));
-    assert!(esker::Backups::open_in(Arc::new(env.clone()), place).unwrap().keep_newest(1).is_err());
+    assert!(esker::tools::Backups::open_in(Arc::new(env.clone()), place).unwrap().keep_newest(1).is_err());
     assert_eq!(opened(&env, &bucket).verify(None).unwrap().intact, [1]);
 }
 
@@ -177,6 +177,6 @@ fn a_removal_ends_if_clocks_that_jump_together_let_a_backup_use_its_files() {
             seen.objects("busy/removal").keys().for_each(|name| seen.delete(name).unwrap());
         }
     });
-    assert!(esker::Backups::open_in(Arc::new(env), place).unwrap().remove(1).is_err());
+    assert!(esker::tools::Backups::open_in(Arc::new(env), place).unwrap().remove(1).is_err());
     assert_eq!(bucket.traffic().deleted, 0);
 }

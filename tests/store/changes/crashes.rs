@@ -6,11 +6,11 @@
 //! a sequence number is used twice.
 
 use super::builder;
-use esker::changes::seqno_at;
+use esker::changes::{Change, ChangeKind, seqno_at};
 use esker::operator::Append;
 use esker::random::Random;
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Change, ChangeKind, Db, Durability, Keyspace, KeyspaceOptions, Result, WriteBatch};
+use esker::{Db, Durability, Keyspace, KeyspaceOptions, Readable, Result, Writable, WriteBatch};
 use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -126,11 +126,11 @@ fn logged(db: &Db, name: &str) -> Result<Keyspace> {
 fn transact(db: &Db, keyspace: &Keyspace, key: u8, value: &[u8]) -> Result<()> {
     let at = |millis| SystemTime::UNIX_EPOCH + Duration::from_millis(millis);
     db.transaction(|tx| {
-        let old = tx.get_in(keyspace, [key])?.unwrap_or_default();
+        let old = tx.keyspace(keyspace).get([key])?.unwrap_or_default();
         tx.put([key + 1], old.len().to_string())?;
         if keyspace.name() == "other" {
-            tx.merge_in(keyspace, [key], value)?;
-            tx.merge_in(keyspace, "all", [key])
+            tx.keyspace(keyspace).merge([key], value)?;
+            tx.keyspace(keyspace).merge("all", [key])
         } else {
             tx.put_expiring([key], value, at(FUTURE))?;
             tx.put_expiring([key + 1], "expired", at(PAST))
@@ -171,10 +171,9 @@ fn run(env: &SimEnv, reader: &mut Reader, seed: u64) -> Result<()> {
             13 => keyspace.delete(key)?,
             14 | 15 => {
                 let mut batch = WriteBatch::new();
-                keyspace
-                    .put_to(&mut batch, key, &value)
-                    .delete_range(key, [key[0] + 2])
-                    .put([key[0] + 1], &value);
+                batch.keyspace(&keyspace).put(key, &value)?;
+                batch.keyspace(&db).delete_range(key..[key[0] + 2])?;
+                batch.put([key[0] + 1], &value);
                 db.write(batch, if step % 2 == 0 { Durability::Synced } else { Durability::Buffered })?;
             }
             16..=19 => transact(&db, &keyspace, key[0], &value)?,

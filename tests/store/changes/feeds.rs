@@ -1,8 +1,10 @@
 //! What a feed gives, when it waits, and when it ends.
 
 use super::{builder, fill, kept, lines, open};
+use esker::changes::ChangeKind;
+use esker::env::Background;
 use esker::testing::{CrashMode, Fault, Op, SimEnv};
-use esker::{Background, ChangeKind, Db, Durability, Error, KeyspaceOptions, WriteBatch, WriteOptions};
+use esker::{Db, Durability, Error, KeyspaceOptions, Writable, WriteBatch, WriteOptions};
 use esker_tests::block_on;
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,7 +29,8 @@ fn every_sequence_number_is_accounted_for() {
     let users = db.create_keyspace("users", KeyspaceOptions::new()).unwrap();
     let cache = db.create_keyspace("cache", KeyspaceOptions::new().log(false)).unwrap();
     let mut batch = WriteBatch::new();
-    users.put_to(&mut batch, "a", "1").delete("b").delete_range("c", "d");
+    batch.keyspace(&users).put("a", "1").unwrap();
+    batch.delete("b").keyspace(&db).delete_range("c".."d").unwrap();
     db.submit(&batch, WriteOptions::default().deferred(true)).unwrap();
     cache.put("x", "").unwrap();
     cache.put("y", "").unwrap();
@@ -65,7 +68,7 @@ fn a_watch_gives_what_concerns_its_prefix_and_never_syncs() {
     env.start_trace();
     let mut batch = WriteBatch::new();
     for key in ["a/1", "b/1", "a/2"] {
-        jobs.put_to(&mut batch, key, "");
+        batch.keyspace(&jobs).put(key, "").unwrap();
     }
     db.write_with(batch.put("a/3", ""), WriteOptions::default()).unwrap();
     cache.put("a/4", "").unwrap();

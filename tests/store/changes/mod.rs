@@ -7,8 +7,9 @@ mod positions;
 mod subscriptions;
 mod watches;
 
+use esker::changes::{ChangeKind, Changes};
 use esker::testing::SimEnv;
-use esker::{Builder, ChangeKind, Changes, Db};
+use esker::{Builder, Db};
 use std::sync::Arc;
 
 /// Options for a store whose log has many short segments.
@@ -23,7 +24,7 @@ fn open(env: &SimEnv) -> Db {
 /// The batches that a feed has now, each as a line.
 fn lines(feed: &mut Changes) -> Vec<String> {
     let text = |bytes: &[u8]| bytes[..bytes.len().min(8)].escape_ascii().to_string();
-    let described = |change: &esker::Change| {
+    let described = |change: &esker::changes::Change| {
         let what = match &change.kind {
             ChangeKind::Put { key, value } => format!("{}={}", text(key), text(value)),
             ChangeKind::Delete { key } => format!("-{}", text(key)),

@@ -1,9 +1,11 @@
 //! Feeds and backups together with transactions, merge operators and entries that expire.
 
 use super::{lines, open};
+use esker::changes::ChangeKind;
 use esker::operator::Counter;
 use esker::testing::SimEnv;
-use esker::{Backups, ChangeKind, KeyspaceOptions};
+use esker::tools::Backups;
+use esker::{KeyspaceOptions, Writable};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -18,7 +20,7 @@ fn operands_and_times_of_expiry_are_given_as_they_were_written() {
     counts.merge("n", Counter::encode(2)).unwrap();
     db.put_expiring("past", "", at(1)).unwrap();
     db.transaction(|tx| {
-        tx.merge_in(&counts, "n", Counter::encode(3))?;
+        tx.keyspace(&counts).merge("n", Counter::encode(3))?;
         tx.put_expiring("future", "v", at(1 << 45))
     })
     .unwrap();

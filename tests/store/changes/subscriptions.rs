@@ -1,9 +1,11 @@
 //! What subscriptions keep, and how readers learn that changes are lost.
 
 use super::{builder, fill, kept, lines, open};
-use esker::changes::seqno_at;
+use esker::changes::{ChangeKind, seqno_at};
+use esker::env::Env;
 use esker::testing::{Fault, SimEnv};
-use esker::{Backups, ChangeKind, Db, Env, Error, RepairOptions};
+use esker::tools::{Backups, RepairOptions};
+use esker::{Db, Error};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -118,7 +120,7 @@ fn a_repair_a_checkpoint_and_a_restore_tell_the_reader_to_begin_again() {
     for copy in ["copy", "restored"] {
         assert_lost(&builder(&env).open(copy).unwrap(), "checkpoint or a backup");
     }
-    let repair = || esker::repair("store", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
+    let repair = || esker::tools::repair("store", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
     repair();
     assert_eq!(lines(&mut open(&env).changes(1).unwrap()).len(), 30, "an intact store is not repaired");
     env.remove_file(Path::new("store/CURRENT")).unwrap();

@@ -2,9 +2,11 @@
 //! they are asked to.
 
 use super::{builder, fill, kept, lines, open};
+use esker::changes::{Change, ChangeKind, Changes};
+use esker::memory::Eviction;
 use esker::random::Random;
 use esker::testing::{Op, SimEnv, steps};
-use esker::{Change, ChangeKind, Changes, Db, Durability, Error, Eviction, KeyspaceOptions, WriteBatch};
+use esker::{Db, Durability, Error, KeyspaceOptions, Writable, WriteBatch};
 use std::time::Duration;
 
 fn drain(feed: &mut Changes) -> Vec<Vec<Change>> {
@@ -61,11 +63,11 @@ fn watches_give_what_a_whole_feed_gives_however_seldom_they_are_read() {
                         let (key, value) =
                             (random_key(&mut random), vec![7; [0, 9, 900, 50_000][random.index(4)]]);
                         match random.index(8) {
-                            0 => batch.delete_range(key, random_key(&mut random)),
-                            1 => batch.delete(key),
-                            2 => other.put_to(&mut batch, key, value),
-                            _ => batch.put(key, value),
-                        };
+                            0 => batch.keyspace(&db).delete_range(key..random_key(&mut random)).unwrap(),
+                            1 => batch.keyspace(&db).delete(key).unwrap(),
+                            2 => batch.keyspace(&other).put(key, value).unwrap(),
+                            _ => batch.keyspace(&db).put(key, value).unwrap(),
+                        }
                     }
                     db.write(batch, Durability::Buffered).unwrap();
                 }
@@ -174,7 +176,7 @@ fn a_range_delete_without_an_end_is_one_short_change_that_covers_all_keys() {
             expected.push(ChangeKind::Delete { key: key.clone().into() });
         }
         let earlier = batch.len();
-        db.delete_range_to(&mut batch, "b"..);
+        batch.keyspace(&db).delete_range("b"..).unwrap();
         db.write(batch, Durability::Buffered).unwrap();
         assert!(drain(&mut feed)[0][earlier..].iter().map(|change| &change.kind).eq(&expected));
         assert_eq!(open(&env.kill()).last().unwrap().unwrap().0, "a");
@@ -184,6 +186,6 @@ fn a_range_delete_without_an_end_is_one_short_change_that_covers_all_keys() {
     let mut feed = db.watch("").unwrap();
     (0..3).for_each(|_| db.put("a", "").and(db.delete_range("b"..)).and(db.flush()).unwrap());
     assert_eq!(lines(&mut feed)[5], "6 default -b..\\xff");
-    db.write_with(WriteBatch::new().delete_range("", "").delete_range("a", ""), Default::default()).unwrap();
+    db.delete_range("".."").and(db.delete_range("a".."")).unwrap();
     assert!(db.contains_key("a").unwrap());
 }

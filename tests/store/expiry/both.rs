@@ -1,9 +1,11 @@
 //! A keyspace's time to live together with the calls that show or set the expiry of one entry.
 
 use crate::expiry::{STORE, TTL, open};
+use esker::env::Env;
 use esker::operator::Counter;
+use esker::options::CompactionStrategy;
 use esker::testing::SimEnv;
-use esker::{Atomic, CompactionStrategy, Db, Env, Error, KeyspaceOptions, Readable, scope::Seek};
+use esker::{Atomic, Db, Error, KeyspaceOptions, Readable, scope::Seek};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 

@@ -4,11 +4,13 @@
 //! flushes, compacts or restarts. Readers are the present, snapshots and cursors of any age, and copies of
 //! the store. `ESKER_SEED=n` runs one seed.
 
+use esker::env::Env;
 use esker::operator::{Append, MergeOperator};
 use esker::random::Random;
 use esker::testing::SimEnv;
+use esker::tools::Backups;
 use esker::{
-    Backups, Cursor, Db, Durability, Env, Keyspace, KeyspaceOptions, ReadOptions, Snapshot, WriteBatch,
+    Cursor, Db, Durability, Keyspace, KeyspaceOptions, ReadOptions, Readable, Snapshot, Writable, WriteBatch,
 };
 use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
@@ -88,13 +90,13 @@ fn walk(cursor: &mut Cursor, forward: bool) -> Pairs {
 }
 
 fn check(keyspace: &Keyspace, options: &ReadOptions, expected: &Pairs, forward: bool) {
-    assert_eq!(&walk(&mut keyspace.cursor_with(options).unwrap(), forward), expected);
-    let last = keyspace.range_with(.., options).next_back().map(|pair| pair.unwrap().0.to_vec());
+    assert_eq!(&walk(&mut keyspace.with(options).cursor().unwrap(), forward), expected);
+    let last = keyspace.with(options).range(..).next_back().map(|pair| pair.unwrap().0.to_vec());
     assert_eq!(last.as_ref(), expected.last().map(|(key, _)| key));
-    let values = keyspace.multi_get_with((0..KEYS).map(key), options).into_iter().enumerate();
+    let values = keyspace.with(options).multi_get((0..KEYS).map(key)).into_iter().enumerate();
     let found: Pairs = values.filter_map(|(n, value)| Some((key(n), value.unwrap()?.to_vec()))).collect();
     assert_eq!(&found, expected);
-    let first = keyspace.get_with(key(0), options).unwrap().map(|value| (key(0), value.to_vec()));
+    let first = keyspace.with(options).get(key(0)).unwrap().map(|value| (key(0), value.to_vec()));
     assert_eq!(first.as_ref(), expected.first().filter(|pair| pair.0 == key(0)));
 }
 
@@ -149,25 +151,25 @@ impl World {
             let mut part = Part { bytes: bytes.clone(), since: model.ttl.map(|_| now), expires_at: u64::MAX };
             match self.random.index(40) {
                 0 => {
-                    keyspace.delete_range_to(&mut batch, &key..);
+                    batch.keyspace(&keyspace).delete_range(&key..).unwrap();
                     model.keys.split_off(&key);
                 }
                 1..=2 => {
-                    keyspace.delete_to(&mut batch, &key);
+                    batch.keyspace(&keyspace).delete(&key).unwrap();
                     model.keys.remove(&key);
                 }
                 3..=5 => {
-                    keyspace.put_to(&mut batch, &key, bytes);
+                    batch.keyspace(&keyspace).put(&key, bytes).unwrap();
                     model.keys.insert(key, vec![part]);
                 }
                 _ if which == 0 => {
                     let life = self.random.index(12) as u64 * TICK;
-                    keyspace.put_expiring_to(&mut batch, &key, bytes, Duration::from_millis(life));
+                    batch.keyspace(&keyspace).put_expiring(&key, bytes, Duration::from_millis(life)).unwrap();
                     part.expires_at = now + life;
                     model.keys.insert(key, vec![part]);
                 }
                 _ => {
-                    keyspace.merge_to(&mut batch, &key, bytes);
+                    batch.keyspace(&keyspace).merge(&key, bytes).unwrap();
                     model.keys.entry(key).or_default().push(part);
                 }
             }

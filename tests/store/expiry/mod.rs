@@ -4,11 +4,11 @@ mod both;
 mod instants;
 mod single;
 
+use esker::hooks::{Fold, Folded, Shadow};
 use esker::operator::Counter;
+use esker::options::CompactionStrategy;
 use esker::testing::{CrashMode, SimEnv};
-use esker::{
-    Builder, CompactionStrategy, Db, Durability, Error, Fold, Folded, KeyspaceOptions, Shadow, WriteBatch,
-};
+use esker::{Builder, Db, Durability, Error, KeyspaceOptions, WriteBatch};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -331,24 +331,6 @@ fn ages_begin_anew_when_a_time_to_live_returns_that_an_opening_has_ended() {
             assert_eq!(get(&db, "a"), None, "{by}, {is_flushed}");
         }
     }
-}
-
-/// Earlier releases would take a commit with its time for damage. A feature bit makes them refuse its segment
-/// instead.
-#[test]
-fn the_log_says_that_it_has_times_only_while_it_has_some() {
-    let env = SimEnv::new();
-    let features = || {
-        let newest = env.files().into_iter().filter(|(path, _)| path.ends_with(".wal")).max().unwrap().0;
-        env.read_file(newest).unwrap()[16]
-    };
-    let db = open(&env, CompactionStrategy::default());
-    assert_eq!(features(), 0);
-    db.put("k", "v").unwrap();
-    assert_eq!(features(), 6);
-    db.flush().and_then(|()| db.close()).unwrap();
-    assert_eq!(get(&open(&env, CompactionStrategy::default()), "k").as_deref(), Some("v"));
-    assert_eq!(features(), 0);
 }
 
 #[test]

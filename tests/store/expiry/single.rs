@@ -1,9 +1,12 @@
 //! Entries with an expiry of their own: their space comes back, and hooks see their values. The suite `model`
 //! checks the answers.
 
+use esker::env::Env;
+use esker::hooks::{CompactionFilter, FilterDecision};
+use esker::options::CompactionStrategy;
 use esker::random::Random;
 use esker::testing::SimEnv;
-use esker::{CompactionFilter, CompactionStrategy, Db, Env, FilterDecision, KeyspaceOptions};
+use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 

@@ -1,6 +1,7 @@
 //! A reader beside a writer whose thread has lost its core within a record.
 
-use esker::{Db, Recovery};
+use esker::Db;
+use esker::options::Recovery;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::time::Duration;

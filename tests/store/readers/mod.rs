@@ -321,7 +321,7 @@ fn a_reader_reports_or_refuses_a_log_beyond_its_budget() {
     assert_eq!(strict.range(..).count(), 0);
 
     let (tell, told) = std::sync::mpsc::channel();
-    let listener = move |event: &esker::Event| drop(tell.send(format!("{event:?}")));
+    let listener = move |event: &esker::stats::Event| drop(tell.send(format!("{event:?}")));
     assert_eq!(
         small().listener(std::sync::Arc::new(listener)).open_reader(dir.path()).unwrap().range(..).count(),
         20

@@ -3,9 +3,10 @@
 use super::machine::{HOUR, KEEP_FOR, STORE, Writes, builder, writes_of};
 use super::service::Service;
 use crate::recovery::{Check, ensure};
+use esker::Error;
+use esker::env::Env;
 use esker::testing::SimEnv;
 use esker::tools::{Backups, Restored, Until};
-use esker::{Env, Error};
 use esker_tests::bucket::Weather;
 use esker_tests::tally::count;
 use std::sync::Arc;

@@ -2,11 +2,12 @@
 
 use super::machine::{HOUR, Machine, STORE, Writes, builder, counts, writes_of};
 use crate::recovery::Check;
+use esker::env::{Background, Env};
 use esker::operator::Counter;
 use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{Backups, RestoreWarning, Until};
-use esker::{Background, Db, Env, Error};
+use esker::{Db, Error};
 use esker_tests::bucket::{SimBucket, Weather};
 use esker_tests::tally::count;
 use std::sync::Arc;

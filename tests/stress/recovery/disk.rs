@@ -1,8 +1,8 @@
 //! [`Disk`]: a simulated disk, or the folder of a real one.
 
+use esker::env::{Background, Env, LocalEnv};
 use esker::random::Random;
 use esker::testing::SimEnv;
-use esker::{Background, Env, LocalEnv};
 use esker_tests::tally::count;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -3,9 +3,10 @@
 use super::disk::Disk;
 use super::tenant::{LIFE, Tenant, fits};
 use super::{Check, ensure};
+use esker::env::Env;
+use esker::options::CompactionStrategy;
 use esker::random::Random;
 use esker::testing::{CrashMode, Fault};
-use esker::{CompactionStrategy, Env};
 use esker_tests::tally::count;
 use std::sync::atomic::Ordering::Relaxed;
 

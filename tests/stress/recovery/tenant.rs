@@ -2,8 +2,10 @@
 
 use super::disk::Disk;
 use super::{Check, ensure};
+use esker::options::CompactionStrategy;
 use esker::random::Random;
-use esker::{CompactionStrategy, Db, Event, KeyspaceOptions, WriteBatch};
+use esker::stats::Event;
+use esker::{Db, KeyspaceOptions, WriteBatch};
 use esker_tests::tally::count;
 use std::any::Any;
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! [`Disk`]: a simulated or a real directory, in which bits are flipped and flipped back.
 
-use esker::Env;
+use esker::env::Env;
 use esker::random::Random;
 use esker::testing::SimEnv;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -40,7 +40,7 @@ impl Disk {
 
     pub(super) fn real() -> Disk {
         let kind = Kind::Real(tempfile::tempdir().unwrap());
-        Disk { env: Arc::new(esker::LocalEnv), kind, flips: Mutex::default() }
+        Disk { env: Arc::new(esker::env::LocalEnv), kind, flips: Mutex::default() }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

@@ -11,12 +11,15 @@ mod reader;
 mod reads;
 mod single_key;
 
+use esker::env::Env;
 use esker::operator::{Append, MergeOperator};
+use esker::options::{ByLevel, CompactionStrategy};
 use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
+use esker::tools::RepairOptions;
 use esker::{
-    ByLevel, CompactionStrategy, Db, Durability, Env, Error, Isolation, Keyspace, KeyspaceOptions,
-    RepairOptions, Snapshot, Transaction, TransactionOptions, Writable, WriteBatch,
+    Db, Durability, Error, Isolation, Keyspace, KeyspaceOptions, Snapshot, Transaction, TransactionOptions,
+    Writable, WriteBatch,
 };
 use esker_test_depth::by_depth;
 use model::{EXPIRING, Footprint, MERGED, State, Write, key, millis};
@@ -391,7 +394,7 @@ impl World {
             for (path, _) in self.env.files().iter().filter(|(path, _)| path.contains("MANIFEST")) {
                 self.env.remove_file(path.as_ref()).unwrap();
             }
-            esker::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
+            esker::tools::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
         }
         (self.committed, self.snapshots, self.open, self.reader) = Default::default();
         (self.db, self.keyspaces) = open_store(&self.env, &self.options, &self.operator);

@@ -2,7 +2,7 @@
 
 use super::model::{Footprint, KEYS, Write, key, millis};
 use super::{Committed, Tally, World};
-use esker::Env;
+use esker::env::Env;
 
 impl World {
     /// Tries to change a key. The change must succeed exactly if the key has the expected value, and must

@@ -3,9 +3,10 @@
 
 use super::{DIR, damage, pieces};
 use crate::bytes::Bytes;
+use esker::env::Env;
 use esker::testing::{self, Header, SimEnv};
 use esker::tools::{Backups, ContinuousOptions, Restored, Until};
-use esker::{Builder, Db, Env, Error, MIN_MEMORY_BUDGET, WriteBatch};
+use esker::{Builder, Db, Error, MIN_MEMORY_BUDGET, Writable, WriteBatch};
 use esker_table::codec::checksum::crc32c;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -71,7 +72,7 @@ fn backed_up() -> esker::Result<SimEnv> {
     db.put("in the trail", "3")?;
     let mut batch = WriteBatch::new();
     batch.delete("in a table");
-    other.put_to(&mut batch, "both", "4");
+    batch.keyspace(&other).put("both", "4").unwrap();
     db.write(batch, esker::Durability::Buffered)?;
     db.delete_range("a".."b")?;
     backup.finish(Duration::MAX)?;

@@ -95,7 +95,7 @@ impl World {
             }
             for (snapshot, state) in &self.held.snapshots {
                 let map = state.map_of(number, tree.id);
-                let range = snapshot.range_in(handle, ..);
+                let range = snapshot.keyspace(handle).range(..);
                 ok(format_args!("keyspace {number} at a snapshot"), scan(range, &map))?;
                 if self.store.small {
                     // Reads at different moments must not get each other's answers from the cache of pairs.

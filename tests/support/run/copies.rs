@@ -10,9 +10,10 @@ use crate::model::{Gone, State, became};
 use crate::op::Variant;
 use crate::settings::Hook;
 use crate::tally::{call, count};
+use esker::env::Env;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::Backups;
-use esker::{Db, Env, Error};
+use esker::{Db, Error};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use crate::model::Map;
 use crate::op::Variant;
 use crate::tally::{call, set};
 use esker::memory::Eviction;
-use esker::{Builder, Db, Error, Keyspace, WriteBatch, WriteOptions};
+use esker::{Builder, Db, Error, Keyspace, Writable, WriteBatch, WriteOptions};
 use std::time::Duration;
 
 const EVICTIONS: [Eviction; 3] =
@@ -65,11 +65,8 @@ impl World {
         }?;
         let is_limited = db.memory_usage().is_some();
         for (key, held) in tree.map.iter() {
-            db.put_with(
-                key,
-                held.bytes(),
-                set!(WriteOptions, WriteOptions::default(), unlimited(is_limited)),
-            )?;
+            db.with(set!(WriteOptions, WriteOptions::default(), unlimited(is_limited)))
+                .put(key, held.bytes())?;
         }
         if is_limited {
             refused!(db.put("must not be there", ""), Error::Full { .. })?;

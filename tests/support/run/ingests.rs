@@ -8,9 +8,10 @@ use crate::history::Path;
 use crate::op::{Family, How, Route};
 use crate::settings::Hook;
 use crate::tally::{call, count};
+use esker::env::Env;
 use esker::testing::SimEnv;
 use esker::typed::TypedIngestWriter;
-use esker::{Db, Env, Error, IngestWriter, Keyspace, KeyspaceOptions, Typed, WriteBatch};
+use esker::{Db, Error, IngestWriter, Keyspace, KeyspaceOptions, Typed, Writable, WriteBatch};
 use esker_format_block::BlockFormat;
 use esker_table::{Kind, RangeTombstone, TableFormat, Trailer};
 use std::ops::Bound::{Excluded, Included};
@@ -93,8 +94,8 @@ impl World {
         for write in writes {
             let is_new = taken.iter().all(|other| (other.0, other.1.key()) != (write.0, write.1.key()));
             match (self.handle(write.0).filter(|_| is_new), &write.1) {
-                (Some(handle), Edit::Put(key, value)) => handle.put_to(&mut batch, key, value),
-                (Some(handle), Edit::Delete(key)) => handle.delete_to(&mut batch, key),
+                (Some(handle), Edit::Put(key, value)) => batch.keyspace(&handle).put(key, value).unwrap(),
+                (Some(handle), Edit::Delete(key)) => batch.keyspace(&handle).delete(key).unwrap(),
                 _ => continue,
             };
             taken.push(write.clone());

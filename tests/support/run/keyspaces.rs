@@ -8,7 +8,8 @@ use crate::model::Tree;
 use crate::op::Variant;
 use crate::settings::{Hook, KeyspaceChoice, TYPED};
 use crate::tally::{call, set};
-use esker::{CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, Typed, WriteBatch};
+use esker::options::CompactionStrategy;
+use esker::{Db, Durability, Error, Keyspace, KeyspaceOptions, Typed, Writable, WriteBatch};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
@@ -193,6 +194,8 @@ impl World {
             return refused!(db.drop_keyspace(NAMES[keyspace]), Error::NoSuchKeyspace { .. });
         };
         let (handle, before) = (handle.clone(), self.before_commit()?);
+        let mut batch = WriteBatch::new();
+        ok("put", batch.keyspace(&handle).put("k", "v"))?;
         let dropped = call!(Db::drop_keyspace(&db, handle.name()));
         let is_in_doubt = dropped.as_ref().is_err_and(Error::is_outcome_unknown);
         self.open[keyspace].iter_mut().for_each(|open| open.is_in_doubt = is_in_doubt);
@@ -200,9 +203,8 @@ impl World {
         self.undefine(keyspace);
         self.history.synced();
         self.record(before, crate::history::Path::Tables)?;
-        let mut batch = WriteBatch::new();
-        handle.put_to(&mut batch, "k", "v");
         refused!(db.write(batch, Durability::Buffered), Error::NoSuchKeyspace { .. })?;
+        refused!(WriteBatch::new().keyspace(&handle).put("k", "v"), Error::NoSuchKeyspace { .. })?;
         refused!(handle.get("k"), Error::NoSuchKeyspace { .. })?;
         refused!(handle.put("k", "v"), Error::NoSuchKeyspace { .. })?;
         refused!(handle.cursor(), Error::NoSuchKeyspace { .. })?;

@@ -9,7 +9,8 @@ use crate::data::{KEYSPACES, Span};
 use crate::held::Liberties;
 use crate::model::{Gone, Map, became};
 use crate::tally::count;
-use esker::{Event, EventListener, Keyspace, Range, Slice};
+use esker::stats::{Event, EventListener};
+use esker::{Keyspace, Range, Readable, Slice};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Mutex;
@@ -142,7 +143,7 @@ impl World {
         let id = tree.id;
         for (snapshot, state) in &mut self.held.snapshots {
             let Some(tree) = state.trees[number].as_mut().filter(|tree| tree.id == id) else { continue };
-            let found = entries(snapshot.range_in(handle, ..))?;
+            let found = entries(snapshot.keyspace(handle).range(..))?;
             // A snapshot may still see what has expired for later readers.
             let map = became(
                 &without(&tree.map, dropped, &found),

@@ -7,7 +7,7 @@ use super::liberties::{Entries, entries};
 use super::{DIR, World};
 use crate::model::{Gone, State, became};
 use crate::tally::{call, count, set};
-use esker::{Builder, Db, Keyspace, Snapshot};
+use esker::{Builder, Db, Keyspace, Readable, Snapshot};
 use std::collections::BTreeMap;
 
 /// Holds the log of any writer that a case draws.
@@ -32,7 +32,7 @@ impl Earlier {
         let snapshot = db.snapshot();
         let read = |name: &String| {
             let handle = db.keyspace(name)?;
-            entries(snapshot.range_in(&handle, ..)).map(|content| (handle, content))
+            entries(snapshot.keyspace(&handle).range(..)).map(|content| (handle, content))
         };
         let contents = db.keyspaces().iter().map(read).collect::<Check<_>>()?;
         Ok(Earlier { snapshot, contents })
@@ -40,7 +40,7 @@ impl Earlier {
 
     fn check(&self) -> Check {
         for (handle, content) in &self.contents {
-            let found = entries(self.snapshot.range_in(handle, ..))?;
+            let found = entries(self.snapshot.keyspace(handle).range(..))?;
             ensure!(found == *content, "a snapshot of keyspace {} has changed", handle.id());
         }
         Ok(())

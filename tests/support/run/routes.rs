@@ -10,7 +10,7 @@ use esker::{
     Commit, Db, Isolation, Keyspace, Result, Snapshot, Transaction, TransactionOptions, Typed, Writable,
     WriteBatch, WriteOptions,
 };
-use std::ops::Bound::{Excluded, Included};
+use std::ops::Bound::Included;
 use std::time::Duration;
 
 /// Gives a scope the types under which keys and values keep their bytes.
@@ -68,7 +68,6 @@ impl World {
             Route::Batch => call!(Db::write_with(db, &batch(&edits, how)?, options)),
             _ => edits.iter().try_for_each(|&(to, edit)| match (how.family, how.waits) {
                 (Family::Own, None) => alone(to, edit),
-                (Family::Own, Some(_)) => alone_with(to, edit, options),
                 (family, None) => scoped(to.clone(), edit, family),
                 (family, Some(_)) => scoped(to.with(options), edit, family),
             }),
@@ -182,34 +181,11 @@ fn alone(to: &Keyspace, edit: &Edit) -> Result<()> {
     }
 }
 
-fn alone_with(to: &Keyspace, edit: &Edit, options: WriteOptions) -> Result<()> {
-    match edit {
-        Edit::Put(key, value) => call!(Keyspace::put_with(to, key, value, options)),
-        Edit::PutExpiring(key, value, seconds) => {
-            call!(Keyspace::put_expiring_with(to, key, value, after(seconds), options))
-        }
-        Edit::Merge(key, value) => call!(Keyspace::merge_with(to, key, value, options)),
-        Edit::Delete(key) => call!(Keyspace::delete_with(to, key, options)),
-        Edit::DeleteRange(span) => call!(Keyspace::delete_range_with(to, span.bounds(), options)),
-        Edit::DeletePrefix(prefix) => to.with(options).delete_prefix(prefix),
-    }
-}
-
 fn in_batch(batch: &mut WriteBatch, to: &Keyspace, edit: &Edit) -> Result<()> {
     match (edit, to.id()) {
         (Edit::Put(key, value), 0) => call!(WriteBatch::put(batch, key, value)),
         (Edit::Delete(key), 0) => call!(WriteBatch::delete(batch, key)),
-        (Edit::DeleteRange(Span { start: Included(start), end: Excluded(end) }), 0) => {
-            call!(WriteBatch::delete_range(batch, start, end))
-        }
-        (Edit::Put(key, value), _) => call!(Keyspace::put_to(to, batch, key, value)),
-        (Edit::PutExpiring(key, value, seconds), _) => {
-            call!(Keyspace::put_expiring_to(to, batch, key, value, after(seconds)))
-        }
-        (Edit::Merge(key, value), _) => call!(Keyspace::merge_to(to, batch, key, value)),
-        (Edit::Delete(key), _) => call!(Keyspace::delete_to(to, batch, key)),
-        (Edit::DeleteRange(span), _) => call!(Keyspace::delete_range_to(to, batch, span.bounds())),
-        (Edit::DeletePrefix(prefix), _) => return batch.keyspace(to).delete_prefix(prefix),
+        _ => return scoped(batch.keyspace(to), edit, Family::Own),
     };
     Ok(())
 }
@@ -223,13 +199,6 @@ fn in_transaction(tx: &Transaction, to: &Keyspace, edit: &Edit) -> Result<()> {
         (Edit::Merge(key, value), 0) => call!(Transaction::merge(tx, key, value)),
         (Edit::Delete(key), 0) => call!(Transaction::delete(tx, key)),
         (Edit::DeleteRange(span), 0) => call!(Transaction::delete_range(tx, span.bounds())),
-        (Edit::Put(key, value), _) => call!(Transaction::put_in(tx, to, key, value)),
-        (Edit::PutExpiring(key, value, seconds), _) => {
-            call!(Transaction::put_expiring_in(tx, to, key, value, after(seconds)))
-        }
-        (Edit::Merge(key, value), _) => call!(Transaction::merge_in(tx, to, key, value)),
-        (Edit::Delete(key), _) => call!(Transaction::delete_in(tx, to, key)),
-        (Edit::DeleteRange(span), _) => call!(Transaction::delete_range_in(tx, to, span.bounds())),
-        (Edit::DeletePrefix(prefix), _) => tx.keyspace(to).delete_prefix(prefix),
+        _ => scoped(tx.keyspace(to), edit, Family::Own),
     }
 }

@@ -7,8 +7,9 @@ use crate::data::{Edit, Key, Span, Write};
 use crate::op::{How, Reopen, Variant};
 use crate::settings::StoreChoice;
 use crate::tally::count;
+use esker::MIN_MEMORY_BUDGET;
+use esker::options::CompactionStrategy;
 use esker::random::Random;
-use esker::{CompactionStrategy, MIN_MEMORY_BUDGET};
 
 /// The free space at the beginning, beside as much as the store takes already. Many times the memory budget.
 const ROOM: usize = 24 * MIN_MEMORY_BUDGET;

@@ -8,7 +8,7 @@ use crate::history::{Entry, Path};
 use crate::op::{How, Load, Route, Waits};
 use crate::settings::{Hook, Workers};
 use crate::tally::count;
-use esker::{Durability, Error, MAX_KEY_LEN, WriteBatch, WriteOptions};
+use esker::{Durability, Error, MAX_KEY_LEN, Writable, WriteBatch, WriteOptions};
 use std::time::Duration;
 
 /// A table may repeat a key this often: in its index, its properties and its range deletes.
@@ -204,13 +204,14 @@ impl World {
         };
         let (long, key) = (vec![b'x'; MAX_KEY_LEN + 1], "must not be there");
         let mut batch = WriteBatch::new();
-        handle.put_to(&mut batch, key, "");
-        handle.put_to(&mut batch, &long, "");
+        refused!(batch.keyspace(handle).put(&long, ""), Error::KeyTooLong { .. })?;
+        batch.keyspace(handle).put(key, "").unwrap();
+        batch.put(&long, "");
         refused!(self.db()?.write(batch, Durability::Buffered), Error::KeyTooLong { .. })?;
         refused!(handle.put(&long, ""), Error::KeyTooLong { .. })?;
         refused!(handle.delete(&long), Error::KeyTooLong { .. })?;
         refused!(
-            handle.put_with(key, "", WriteOptions::new(Durability::Synced).unlogged(choice.log)),
+            handle.with(WriteOptions::new(Durability::Synced).unlogged(choice.log)).put(key, ""),
             Error::Invalid { .. }
         )?;
         match choice.hook {

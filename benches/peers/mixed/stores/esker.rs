@@ -4,7 +4,7 @@ use super::{Subject, visit_all};
 use crate::mixed::Mixed;
 use crate::mixed::record::{Change, Key, stamp};
 use crate::peer::{Order, Result, Visit};
-use esker::{Db, Durability, WriteBatch, WriteOptions};
+use esker::{Db, Durability, Writable, WriteBatch, WriteOptions};
 use std::ops::Range;
 use std::path::Path;
 
@@ -24,11 +24,11 @@ impl Subject for Esker {
         batch.clear();
         for change in changes {
             match change {
-                Change::Put(key, value) => db.put_to(batch, key, value),
-                Change::Mark(key) => db.put_to(batch, key, ""),
-                Change::Delete(key) => db.delete_to(batch, key),
-                Change::DeleteRange(range) => db.delete_range_to(batch, range.clone()),
-            };
+                Change::Put(key, value) => batch.keyspace(db).put(key, value)?,
+                Change::Mark(key) => batch.keyspace(db).put(key, "")?,
+                Change::Delete(key) => batch.keyspace(db).delete(key)?,
+                Change::DeleteRange(range) => batch.keyspace(db).delete_range(range.clone())?,
+            }
         }
         Ok(db.write_with(batch, WriteOptions::new(Durability::Buffered))?)
     }

@@ -11,7 +11,8 @@ use crate::store::layout::{self, TOKEN_LEN, leaf_of};
 use crate::store::operation::Gaps;
 use crate::store::record::each_record;
 use crate::store::replicated::ReplicatedKeyspace;
-use esker::{Slice, Snapshot, UnreadableTable};
+use esker::stats::UnreadableTable;
+use esker::{Slice, Snapshot};
 use std::collections::BTreeSet;
 
 /// A damaged table of separate values.

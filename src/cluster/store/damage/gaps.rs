@@ -7,7 +7,8 @@ use crate::store::digests::leaves_with_sums;
 use crate::store::engine::uncached;
 use crate::store::layout::{keys_of, leaf_of};
 use crate::store::operation::GapList;
-use esker::{Keyspace, ReadOptions, Snapshot, UnreadableTable};
+use esker::stats::UnreadableTable;
+use esker::{Keyspace, ReadOptions, Readable, Snapshot};
 use std::ops::RangeInclusive;
 
 /// A step of a search ends after this many reads.
@@ -129,7 +130,7 @@ fn tables_among(heads: &Keyspace, leaves: &[u16]) -> Option<Vec<TableLeaves>> {
 /// Reads a leaf.
 fn count_records(heads: &Keyspace, leaf: u16) -> esker::Result<usize> {
     let leaf = u32::from(leaf);
-    let mut records = heads.range_with(keys_of(&(leaf..leaf + 1)), &from_device());
+    let mut records = heads.with(from_device()).range(keys_of(&(leaf..leaf + 1)));
     records.try_fold(0, |count, record| record.map(|_| count + 1))
 }
 
@@ -137,9 +138,10 @@ fn count_records(heads: &Keyspace, leaf: u16) -> esker::Result<usize> {
 /// rule out every key that the table lacks.
 fn has_unreadable_record(heads: &Keyspace, snapshot: &Snapshot, leaf: u16) -> bool {
     let leaf = u32::from(leaf);
-    let mut records = snapshot.readable_in(heads, keys_of(&(leaf..leaf + 1)));
-    records
-        .any(|record| record.and_then(|(storage_key, _)| heads.get_with(storage_key, &uncached())).is_err())
+    let mut records = heads
+        .with(ReadOptions::new().snapshot(&snapshot).skip_damaged(true))
+        .range(keys_of(&(leaf..leaf + 1)));
+    records.any(|record| record.and_then(|(storage_key, _)| heads.with(uncached()).get(storage_key)).is_err())
 }
 
 /// Whether a read has failed in the table with this number.

@@ -24,7 +24,8 @@ use crate::store::operation::Gaps;
 use crate::store::progress::Progress;
 use crate::store::record::each_record;
 use crate::store::replicated::ReplicatedKeyspace;
-use esker::{Durability, Slice, UnreadableTable};
+use esker::stats::UnreadableTable;
+use esker::{Durability, Readable, Slice};
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering;
 
@@ -160,7 +161,7 @@ impl Pass {
                 if budget.is_spent() || gaps.binary_search(&leaf_of(storage_key)).is_err() {
                     return false;
                 }
-                let is_doubtful = replicated.heads.get_with(storage_key, &from_device()).is_err();
+                let is_doubtful = replicated.heads.with(from_device()).get(storage_key).is_err();
                 budget.count_record(is_doubtful);
                 doubtful.extend(layout::user_key(storage_key).filter(|_| is_doubtful));
                 true

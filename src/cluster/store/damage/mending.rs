@@ -18,7 +18,7 @@ use crate::store::lock::locked;
 use crate::store::operation::GapList;
 use crate::store::progress::Progress;
 use crate::store::replicated::ReplicatedKeyspace;
-use esker::UnreadableTable;
+use esker::stats::UnreadableTable;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::atomic::Ordering;

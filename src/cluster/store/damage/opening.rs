@@ -9,7 +9,7 @@ use crate::store::keys::Records;
 use crate::store::layout;
 use crate::store::progress::Progress;
 use crate::store::replicated::{CLEARED, DELETED, Registry, UNTIDY};
-use esker::{Durability, Error, Keyspace, WriteBatch};
+use esker::{Durability, Error, Keyspace, Writable, WriteBatch};
 
 /// Prepares a store with lost tables for the opening of its keyspaces. Fails if the store is alone, because
 /// nobody can heal it.
@@ -43,10 +43,10 @@ fn replace_lost_marks(bodies: &Keyspace, records: &Records, progress: &Progress)
         // reads until it has been rebuilt. The other members tell it their clears.
         let withdrawn = progress.verify_again().and_then(|()| progress.adopt(records.author.renewed(false)));
         withdrawn.map_err(|failure| Error::ReadOnly { reason: failure.to_string() })?;
-        bodies.delete_to(&mut batch, CLEARED);
+        batch.keyspace(bodies).delete(CLEARED)?;
     }
     for mark in [DELETED, UNTIDY].into_iter().filter(|mark| is_lost(mark)) {
-        bodies.put_to(&mut batch, mark, b"");
+        batch.keyspace(bodies).put(mark, b"")?;
     }
     if !batch.is_empty() {
         records.engine.db.write_with(&batch, unlimited(Durability::Synced))?;

@@ -36,7 +36,7 @@ use crate::causality::{Ends, Period, Periods, millis_of};
 use crate::store::layout::{LEAVES, leaf_of};
 use crate::store::record::{RecordDot, newest};
 use crate::store::watermark::Watermark;
-use esker::{Collector, CollectorFactory, EntryCount};
+use esker::hooks::{Collector, CollectorFactory, EntryCount};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

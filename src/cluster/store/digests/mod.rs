@@ -45,7 +45,8 @@ use crate::store::layout::{keys_of, leaf_of, leaves_of};
 use crate::store::lock::locked;
 use crate::store::record::newest;
 use crate::store::watermark::{Settlement, Watermark};
-use esker::{Keyspace, View};
+use esker::hooks::View;
+use esker::{Keyspace, Readable};
 use recount::{ChunkCount, Uncounted};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Mutex;
@@ -113,7 +114,7 @@ impl RangeDigests {
     /// deletes. So the sums of such leaves are void. Only those that have records again need a recount.
     fn void_removed(&self, heads: &Keyspace, view: &View) -> esker::Result<()> {
         for leaves in view.deleted_ranges()?.iter().map(leaves_of).filter(|leaves| !leaves.is_empty()) {
-            if heads.range_with(keys_of(&leaves), &uncached()).next().is_none() {
+            if heads.with(uncached()).range(keys_of(&leaves)).next().is_none() {
                 self.sums.empty(&leaves);
             } else {
                 self.count_range_again(&(leaves.start as u16..=(leaves.end - 1) as u16));

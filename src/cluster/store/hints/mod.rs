@@ -28,7 +28,7 @@ use crate::store::keys::Records;
 use crate::store::lock::locked;
 use crate::store::operation::{Change, Executed, Hint, HintKey, StoreOutcome, joined, sibling_of};
 use crate::store::{layout, record};
-use esker::{Commit, Durability, Keyspace, Slice, WriteBatch};
+use esker::{Commit, Durability, Keyspace, ReadOptions, Readable, Slice, Writable, WriteBatch};
 use hint_record::{CopyWriter, HintRecord};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -101,14 +101,16 @@ impl Hints {
         let _stripes = self.records.stripes.lock_all();
         let (before, mut usage) = (self.engine.db.snapshot(), locked(&self.usage));
         usage.reset();
-        let mut intact = before.readable_in(&self.hints, ..).map(unless_damaged).map_while(Result::transpose);
+        let readable = self.hints.with(ReadOptions::new().snapshot(&before).skip_damaged(true)).range(..);
+        let mut intact = readable.map(unless_damaged).map_while(Result::transpose);
         let mut from = Bound::Unbounded;
         loop {
             let hints: Vec<_> = intact.by_ref().take(REWRITTEN_HINTS).collect::<esker::Result<_>>()?;
             let last = hints.get(REWRITTEN_HINTS - 1).map(|(key, _)| key.to_vec());
             let mut batch = WriteBatch::new();
-            self.hints
-                .delete_range_to(&mut batch, (from, last.clone().map_or(Bound::Unbounded, Bound::Included)));
+            batch
+                .keyspace(&self.hints)
+                .delete_range((from, last.clone().map_or(Bound::Unbounded, Bound::Included)))?;
             for (key, hint) in
                 hints.iter().filter_map(|(key, value)| Some((key, HintRecord::decode(value).ok()?)))
             {
@@ -116,7 +118,7 @@ impl Hints {
                 // cover the lost writes.
                 let value = Slice::from(HintRecord { writer: None, ..hint }.encode());
                 if usage.add(key, &value).is_some() {
-                    self.hints.put_to(&mut batch, key, value);
+                    batch.keyspace(&self.hints).put(key, value)?;
                 }
             }
             self.engine.db.write_with(&batch, unlimited(Durability::Buffered))?;
@@ -253,7 +255,7 @@ impl Hints {
         let stored = self.read(hint, &stripe.storage_key)?;
         if stored.bytes.is_some() && stored.hint.stamp == stamp {
             let mut batch = WriteBatch::new();
-            self.hints.delete_to(&mut batch, &stored.key);
+            batch.keyspace(&self.hints).delete(&stored.key).map_err(failure::of_write)?;
             // A hint that is delivered twice does no harm, so the delete need not be synced.
             self.engine.submit(&batch, no_stall(Durability::Buffered))?;
             locked(&self.usage).replace(hint.target, stored.bytes, None);
@@ -289,8 +291,8 @@ impl Hints {
             return self.mark_dirty(id).map(|()| None);
         }
         let mut batch = WriteBatch::new();
-        self.hints.put_to(&mut batch, &stored.key, value);
-        let commit = self.engine.submit(&batch, no_stall(durability).unlimited(false));
+        let added = batch.keyspace(&self.hints).put(&stored.key, value).map_err(failure::of_write);
+        let commit = added.and_then(|()| self.engine.submit(&batch, no_stall(durability).unlimited(false)));
         if commit.is_err() {
             locked(&self.usage).replace(id.target, len, stored.bytes);
         }
@@ -305,7 +307,7 @@ impl Hints {
             return Ok(());
         }
         let mut batch = WriteBatch::new();
-        self.engine.node.put_to(&mut batch, dirty_key(id.target, bucket), []);
+        batch.keyspace(&self.engine.node).put(dirty_key(id.target, bucket), []).map_err(failure::of_write)?;
         self.engine.submit(&batch, no_stall(Durability::Synced))?;
         locked(&self.usage).dirty.insert((id.target, bucket));
         Ok(())
@@ -319,7 +321,10 @@ impl Hints {
         }
         let mut batch = WriteBatch::new();
         for bucket in &buckets {
-            self.engine.node.delete_to(&mut batch, dirty_key(target, *bucket));
+            batch
+                .keyspace(&self.engine.node)
+                .delete(dirty_key(target, *bucket))
+                .map_err(failure::of_write)?;
         }
         self.engine.submit(&batch, no_stall(Durability::Buffered))?;
         let mut usage = locked(&self.usage);

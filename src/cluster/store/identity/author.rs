@@ -12,7 +12,7 @@ use crate::store::engine::{Engine, Submit, load, no_stall, unlimited};
 use crate::store::failure::{self, OpenError, Result, StoreFailure};
 use crate::store::lock::locked;
 use crate::store::watermark::{SETTLEMENT_KEY, Settlement};
-use esker::{Durability, Keyspace, WriteBatch};
+use esker::{Durability, Keyspace, Writable, WriteBatch};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
@@ -109,8 +109,8 @@ impl Author {
             }
         };
         directory_info.empty = identity.empty;
-        let mut batch = batch_with(node, &identity, directory_info, lease);
-        node.put_to(&mut batch, SETTLEMENT_KEY, settlement.encode(&ends));
+        let mut batch = batch_with(node, &identity, directory_info, lease)?;
+        batch.keyspace(node).put(SETTLEMENT_KEY, settlement.encode(&ends))?;
         db.write_with(&batch, unlimited(Durability::Synced))?;
         let state = IdentityState {
             directory_info,
@@ -133,7 +133,7 @@ impl Author {
         // After a proper close the clock continues from its last counter, not from its lease.
         let closed = Identity { clean: true, ..state.identity.clone() }.encode(state.clock.last());
         let noted =
-            db.sync().and_then(|()| node.put_with(IDENTITY_KEY, closed, unlimited(Durability::Synced)));
+            db.sync().and_then(|()| node.with(unlimited(Durability::Synced)).put(IDENTITY_KEY, closed));
         noted.and(db.clone().close()).map_err(failure::of_write)
     }
 
@@ -202,7 +202,7 @@ impl Author {
 
     /// Makes an identity durable, and then puts it into `state`.
     fn keep(&self, state: &mut IdentityState, identity: Identity, info: DirectoryInfo) -> Result<()> {
-        let batch = batch_with(&self.engine.node, &identity, info, state.lease);
+        let batch = batch_with(&self.engine.node, &identity, info, state.lease).map_err(failure::of_write)?;
         self.engine.db.write_with(&batch, unlimited(Durability::Synced)).map_err(failure::of_write)?;
         (state.identity, state.directory_info, state.written) = (identity, info, None);
         Ok(())
@@ -258,7 +258,7 @@ impl Author {
             // Nobody may wait under the lock of the state, which the driver takes too. So a write without
             // effect waits out the stall.
             let mut batch = WriteBatch::new();
-            self.engine.node.delete_to(&mut batch, "");
+            batch.keyspace(&self.engine.node).delete("").map_err(failure::of_write)?;
             submit(&self.engine, &batch, no_stall(Durability::Buffered))?;
         }
     }
@@ -285,7 +285,10 @@ impl Author {
         // it. So the lease need not be synced.
         let lease = HybridClock::lease_for(state.clock.peek(wall_millis, floor));
         let mut batch = WriteBatch::new();
-        self.engine.node.put_to(&mut batch, IDENTITY_KEY, state.identity.encode(lease));
+        batch
+            .keyspace(&self.engine.node)
+            .put(IDENTITY_KEY, state.identity.encode(lease))
+            .map_err(failure::of_write)?;
         self.engine.submit(&batch, no_stall(Durability::Buffered))?;
         state.lease = lease;
         state.clock.extend(lease);
@@ -307,9 +310,14 @@ impl Author {
 }
 
 /// A batch that stores the identity and the directory info.
-fn batch_with(node: &Keyspace, identity: &Identity, info: DirectoryInfo, lease: u64) -> WriteBatch {
+fn batch_with(
+    node: &Keyspace,
+    identity: &Identity,
+    info: DirectoryInfo,
+    lease: u64,
+) -> esker::Result<WriteBatch> {
     let mut batch = WriteBatch::new();
-    node.put_to(&mut batch, IDENTITY_KEY, identity.encode(lease));
-    node.put_to(&mut batch, CONDITION_KEY, info.encode());
-    batch
+    batch.keyspace(node).put(IDENTITY_KEY, identity.encode(lease))?;
+    batch.keyspace(node).put(CONDITION_KEY, info.encode())?;
+    Ok(batch)
 }

@@ -21,7 +21,7 @@ const EMPTY: u8 = 1;
 pub(crate) struct DirectoryInfo {
     /// The creation time of the directory, from its file system; 0 if unknown.
     pub(crate) born: u64,
-    /// The last repair of the engine's store; see [`esker::RecoveryReport::repaired`].
+    /// The last repair of the engine's store; see [`esker::stats::RecoveryReport::repaired`].
     pub(crate) repaired: u64,
     /// Whether the node joined with an empty directory and is not rebuilt yet; see
     /// [`super::Identity::empty`].

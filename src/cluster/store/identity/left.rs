@@ -4,7 +4,7 @@
 use crate::store::engine::unlimited;
 use crate::store::failure::{self, Result};
 use crate::store::layout;
-use esker::{Db, Durability, Keyspace, WriteBatch};
+use esker::{Db, Durability, Keyspace, Writable, WriteBatch};
 
 /// The key in `esker.node` that exists once the node has left its cluster.
 pub(crate) const LEFT_KEY: &str = "left";
@@ -14,7 +14,7 @@ pub(super) const FORMER_KEY: &str = "former member";
 
 /// Records that the node has left its cluster. This is durable when it returns.
 pub(crate) fn keep(node: &Keyspace) -> Result<()> {
-    node.put_with(LEFT_KEY, "", unlimited(Durability::Synced)).map_err(failure::of_write)
+    node.with(unlimited(Durability::Synced)).put(LEFT_KEY, "").map_err(failure::of_write)
 }
 
 /// Removes the identity and all replicated data. Plain keyspaces stay: no other node has them.
@@ -24,8 +24,8 @@ pub(crate) fn remove_replicated(db: &Db, node: &Keyspace) -> esker::Result<()> {
     db.keyspaces().iter().filter(|name| is_other(name)).try_for_each(|name| db.drop_keyspace(name))?;
     let mut batch = WriteBatch::new();
     for entry in node.range(..) {
-        node.delete_to(&mut batch, entry?.0);
+        batch.keyspace(node).delete(entry?.0)?;
     }
-    node.put_to(&mut batch, FORMER_KEY, "");
+    batch.keyspace(node).put(FORMER_KEY, "")?;
     db.write_with(&batch, unlimited(Durability::Synced))
 }

@@ -16,7 +16,7 @@ use crate::id::NodeId;
 use crate::store::engine::{Engine, load, no_stall};
 use crate::store::failure::{self, OpenError, Result};
 use crate::store::lock::locked;
-use esker::{Commit, Durability};
+use esker::{Commit, Durability, Writable};
 use std::sync::Mutex;
 
 const MARKS_KEY: &str = "marks";
@@ -64,7 +64,7 @@ impl Marks {
         if marks != known.stored {
             // If the engine refuses the write now, the next round repeats it.
             let options = no_stall(Durability::Buffered);
-            self.engine.node.put_with(MARKS_KEY, encode(&marks), options).map_err(failure::of_write)?;
+            self.engine.node.with(options).put(MARKS_KEY, encode(&marks)).map_err(failure::of_write)?;
             known.seqno_after_storing = self.engine.db.snapshot().seqno();
             if known.seqno_after_storing != seqno + 1 {
                 // Other writes happened at the same time. Reset the number, so that the next call raises the

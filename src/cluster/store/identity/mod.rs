@@ -10,7 +10,7 @@
 //! *mark*, a number that grows with every write. The node announces the mark to the other members once all
 //! writes up to the mark are durable, and the members remember it. The mark that a store has when it is
 //! opened is its *claim*. If other members remember a mark above the claim, the store is an older copy. A
-//! [repair](esker::repair) is detected in another way; see `directory_info.rs`.
+//! [repair](esker::tools::repair) is detected in another way; see `directory_info.rs`.
 //!
 //! ```text
 //! ┌─────────┬────────┬────────────┬─────────┬──────────────┬─────────┬───────────────┬────────┬─────────┬─────────┬────────┐

@@ -9,7 +9,7 @@ use crate::store::failure::{self, Result};
 use crate::store::layout;
 use crate::store::record::{self, ReplacedDot};
 use crate::store::replicated::{Expiry, PreviousRecord, ReplicatedKeyspace};
-use esker::{Commit, WriteBatch, WriteOptions};
+use esker::{Commit, Writable, WriteBatch, WriteOptions};
 use std::sync::atomic::Ordering;
 
 /// Buffers up to this size are kept for the next write.
@@ -57,21 +57,24 @@ impl RecordBatch {
     }
 
     /// Replaces the record `before` with `set`. If clears cover all of `set`, deletes the record instead.
+    /// After a failure, the batch may hold a part of the change, and must not be submitted.
     pub(crate) fn put(
         &mut self,
         replicated: &ReplicatedKeyspace,
         storage_key: &[u8],
         before: &PreviousRecord,
         set: &SiblingSet,
-    ) {
+    ) -> Result<()> {
         let end = |sibling: &Sibling| if sibling.is_tombstone() { Some(0) } else { sibling.expires_at };
         if let Some(end) = set.siblings().iter().filter_map(end).min() {
             replicated.key_counter.sweep_at.fetch_min(end, Ordering::Relaxed);
         }
         self.has_values |= set.siblings().iter().any(|sibling| !sibling.is_tombstone());
         let without_store_wide = replicated.without_store_wide(storage_key, set);
-        self.write(replicated, storage_key, before, without_store_wide.as_ref().unwrap_or(set));
+        self.write(replicated, storage_key, before, without_store_wide.as_ref().unwrap_or(set))
+            .map_err(failure::of_write)?;
         self.count(replicated, storage_key, before, set.siblings());
+        Ok(())
     }
 
     /// Removes the record `before` without a trace.
@@ -80,9 +83,10 @@ impl RecordBatch {
         replicated: &ReplicatedKeyspace,
         storage_key: &[u8],
         before: &PreviousRecord,
-    ) {
-        self.write(replicated, storage_key, before, &SiblingSet::new());
+    ) -> Result<()> {
+        self.write(replicated, storage_key, before, &SiblingSet::new()).map_err(failure::of_write)?;
         self.count(replicated, storage_key, before, &[]);
+        Ok(())
     }
 
     /// Adds the new record, its new separate values, and deletes of the separate values that it no longer
@@ -93,7 +97,7 @@ impl RecordBatch {
         storage_key: &[u8],
         before: &PreviousRecord,
         set: &SiblingSet,
-    ) {
+    ) -> esker::Result<()> {
         let (batch, inline_bytes) = (&mut self.writes, self.inline_bytes);
         let is_long = |bytes: &[u8]| {
             bytes.len()
@@ -105,26 +109,27 @@ impl RecordBatch {
         };
         let is_separate = |sibling: &Sibling| before.separate.contains(&sibling.dot);
         if set.is_empty() {
-            replicated.heads.delete_to(batch, storage_key);
+            batch.keyspace(&replicated.heads).delete(storage_key)?;
         } else {
             self.head.clear();
             record::encode(&mut self.head, set, &before.prev, |sibling| {
                 is_separate(sibling) || sibling.bytes().is_some_and(|bytes| is_long(bytes))
             });
-            replicated.heads.put_to(batch, storage_key, &self.head);
+            batch.keyspace(&replicated.heads).put(storage_key, &self.head)?;
         }
         for sibling in set.siblings().iter().filter(|sibling| !is_separate(sibling)) {
             if let Some(bytes) = sibling.bytes().filter(|bytes| is_long(bytes)) {
-                replicated.bodies.put_to(batch, layout::body_key(storage_key, sibling.dot), bytes);
+                batch.keyspace(&replicated.bodies).put(layout::body_key(storage_key, sibling.dot), bytes)?;
             }
         }
         for dot in &before.separate {
             if !set.siblings().iter().any(|sibling| sibling.dot == *dot) {
-                replicated.bodies.delete_to(batch, layout::body_key(storage_key, *dot));
+                batch.keyspace(&replicated.bodies).delete(layout::body_key(storage_key, *dot))?;
             }
         }
         self.digests.push(DigestChange::new(storage_key, &before.prev, set, &replicated.watermark.ends()));
         replicated.watermark.note_counter(set.clock().max_counter());
+        Ok(())
     }
 
     fn count(

@@ -8,7 +8,7 @@ use crate::store::failure::{self, Result, StoreFailure};
 use crate::store::layout;
 use crate::store::operation::{CopiedRecords, Record};
 use crate::store::replicated::ReplicatedKeyspace;
-use esker::{Durability, Keyspace, Slice};
+use esker::{Durability, Keyspace, Readable, Slice};
 
 impl Records {
     pub(crate) fn ingest(&self, copied: CopiedRecords, before_pause: impl FnOnce()) -> Result<()> {
@@ -44,7 +44,7 @@ impl Records {
                 Ok(replicated.joined_with_nothing(&storage_key, &other))
             };
             match joined {
-                Ok(Some((before, set))) => batch.put(replicated, &storage_key, &before, &set),
+                Ok(Some((before, set))) => batch.put(replicated, &storage_key, &before, &set)?,
                 Ok(None) | Err(StoreFailure::Unreadable(_)) => {}
                 Err(failure) => return Err(failure),
             }
@@ -61,7 +61,7 @@ impl NextStored {
     /// The keys must come in ascending order.
     fn may_be(&mut self, storage_key: &[u8], heads: &Keyspace) -> bool {
         if self.0.as_deref().is_some_and(|next| next < storage_key) {
-            let found = heads.range_with(storage_key.., &uncached()).next();
+            let found = heads.with(uncached()).range(storage_key..).next();
             self.0 = found.map(|pair| pair.map_or_else(|_| Slice::copy_from(storage_key), |(key, _)| key));
         }
         self.0.as_deref() == Some(storage_key)

@@ -20,7 +20,7 @@ use crate::store::lock::locked;
 use crate::store::operation::{Change, Executed, StoreOutcome, sibling_of};
 use crate::store::record::{each_intact, each_record, newest};
 use crate::store::replicated::{CLEARED, DELETED, PreviousRecord, Registry, ReplicatedKeyspace, UNTIDY};
-use esker::{Commit, Durability, ReadOptions, Slice, WriteOptions};
+use esker::{Commit, Durability, ReadOptions, Slice, Writable, WriteOptions};
 use stripes::Stripe;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -234,7 +234,7 @@ impl Records {
         set: &SiblingSet,
         options: WriteOptions,
     ) -> Result<Commit> {
-        stripe.batch.clear().put(replicated, &stripe.storage_key, before, set);
+        stripe.batch.clear().put(replicated, &stripe.storage_key, before, set)?;
         let commit = stripe.batch.submit(&self.engine, replicated, options);
         stripe.batch.shrink();
         commit
@@ -254,7 +254,7 @@ impl Records {
         match self.write(replicated, stripe, before, set, options) {
             Err(StoreFailure::TooLong(_)) => {
                 let (mut batch, mut ingested) = (RecordBatch::new(&self.engine.config), Ok(()));
-                batch.put(replicated, &stripe.storage_key, before, set);
+                batch.put(replicated, &stripe.storage_key, before, set)?;
                 (self.engine.config.wait)(&mut || ingested = batch.ingest(&self.engine, replicated, || {}));
                 ingested.and_then(|()| self.engine.barrier(Durability::Synced))
             }
@@ -272,7 +272,7 @@ impl Records {
         before: &PreviousRecord,
         options: WriteOptions,
     ) -> Result<Commit> {
-        stripe.batch.clear().remove(replicated, &stripe.storage_key, before);
+        stripe.batch.clear().remove(replicated, &stripe.storage_key, before)?;
         let commit = stripe.batch.submit_or_wait(&self.engine, replicated, options)?;
         if !layout::is_of_collection_page(&stripe.storage_key) {
             stripe.removals.add(layout::token(&stripe.storage_key));
@@ -343,7 +343,7 @@ impl Records {
                 let token = layout::token(storage_key);
                 stripes[Stripes::index_of(token)].removals.add(token);
                 match replicated.read_previous(storage_key) {
-                    Ok((before, set)) => batch.put(&replicated, storage_key, &before, &set),
+                    Ok((before, set)) => result = batch.put(&replicated, storage_key, &before, &set),
                     Err(StoreFailure::Unreadable(_)) => {}
                     Err(failure) => result = Err(failure),
                 }
@@ -359,11 +359,11 @@ impl Records {
         // they have read before this step.
         let forgets = self.author.identity().alone && next.is_none();
         if next.is_none() {
-            replicated.bodies.delete_to(&mut batch.writes, UNTIDY);
+            batch.writes.keyspace(&replicated.bodies).delete(UNTIDY).map_err(failure::of_write)?;
         }
         if forgets {
-            replicated.bodies.delete_to(&mut batch.writes, CLEARED);
-            replicated.bodies.delete_to(&mut batch.writes, DELETED);
+            batch.writes.keyspace(&replicated.bodies).delete(CLEARED).map_err(failure::of_write)?;
+            batch.writes.keyspace(&replicated.bodies).delete(DELETED).map_err(failure::of_write)?;
         }
         batch.submit_or_wait(&self.engine, &replicated, no_stall(Durability::Buffered))?;
         match &next {

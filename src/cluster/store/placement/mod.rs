@@ -13,7 +13,7 @@ use crate::store::lock::locked;
 use crate::store::progress::Progress;
 use crate::store::replicated::{Keyspaces, Registry, ReplicatedKeyspace};
 use crate::store::watermark::{GAINED_KEY, Gained, KeyspaceLeaves};
-use esker::{Durability, KeyspaceOptions, WriteBatch};
+use esker::{Durability, KeyspaceOptions, Writable, WriteBatch};
 use removal::Removal;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -76,13 +76,13 @@ impl Placement {
         }
         let gained = self.gain(&next, gained)?;
         let mut batch = WriteBatch::new();
-        self.engine.node.put_to(&mut batch, CLUSTER_KEY, &bytes);
+        batch.keyspace(&self.engine.node).put(CLUSTER_KEY, &bytes).map_err(failure::of_write)?;
         if gained.is_kept() {
-            self.engine.node.put_to(&mut batch, GAINED_KEY, gained.encode())
+            batch.keyspace(&self.engine.node).put(GAINED_KEY, gained.encode()).map_err(failure::of_write)?;
         } else {
-            self.engine.node.delete_to(&mut batch, GAINED_KEY)
-        };
-        Registry::put_to(&self.engine.node, &mut batch, &next);
+            batch.keyspace(&self.engine.node).delete(GAINED_KEY).map_err(failure::of_write)?;
+        }
+        Registry::put_to(&self.engine.node, &mut batch, &next).map_err(failure::of_write)?;
         self.engine.db.write_with(&batch, unlimited(Durability::Synced)).map_err(failure::of_write)?;
         self.progress.watermark.set_gained(gained);
         self.records.keyspaces.replace(next);

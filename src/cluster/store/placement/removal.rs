@@ -2,11 +2,11 @@
 //! consists of whole *leaves*, the smallest ranges of keys that have a digest.
 
 use crate::store::engine::uncached;
-use crate::store::failure::Result;
+use crate::store::failure::{self, Result};
 use crate::store::keys::Records;
 use crate::store::layout::{keys_of, leaf_of};
 use crate::store::replicated::{MARKS, ReplicatedKeyspace};
-use esker::{Keyspace, WriteBatch, WriteOptions};
+use esker::{Keyspace, Readable, Writable, WriteBatch, WriteOptions};
 use std::ops::{Bound, Range};
 
 /// The removal of some leaves of a keyspace.
@@ -25,14 +25,14 @@ impl Removal<'_> {
         let _stripes = self.records.stripes.lock_all();
         for leaves in &self.leaves {
             let (mut start, end) = keys_of(leaves);
-            delete(heads, (start.clone(), end.clone()), &mut batch);
+            delete(heads, (start.clone(), end.clone()), &mut batch)?;
             // The keys of `MARKS` lie among the values, but belong to no leaf.
             for mark in MARKS.into_iter().filter(|mark| leaves.contains(&leaf_of(mark).into())) {
                 let mark = Bound::Excluded(mark.to_vec());
-                delete(bodies, (start, mark.clone()), &mut batch);
+                delete(bodies, (start, mark.clone()), &mut batch)?;
                 start = mark;
             }
-            delete(bodies, (start, end), &mut batch);
+            delete(bodies, (start, end), &mut batch)?;
         }
         if !batch.is_empty() {
             self.records.engine.submit(&batch, options)?;
@@ -45,8 +45,9 @@ impl Removal<'_> {
 
 /// Deletes a range, unless it is known to be empty. Each start removes all leaves that the store has ever
 /// given up.
-fn delete(keyspace: &Keyspace, keys: (Bound<Vec<u8>>, Bound<Vec<u8>>), batch: &mut WriteBatch) {
-    if keyspace.range_with(keys.clone(), &uncached()).next().is_some() {
-        keyspace.delete_range_to(batch, keys);
+fn delete(keyspace: &Keyspace, keys: (Bound<Vec<u8>>, Bound<Vec<u8>>), batch: &mut WriteBatch) -> Result<()> {
+    if keyspace.with(uncached()).range(keys.clone()).next().is_some() {
+        batch.keyspace(keyspace).delete_range(keys).map_err(failure::of_write)?;
     }
+    Ok(())
 }

@@ -4,7 +4,7 @@ use crate::ring::Token;
 use crate::store::engine::uncached;
 use crate::store::failure::{self, Result, StoreFailure};
 use crate::store::layout;
-use esker::{Keyspace, Slice, Snapshot};
+use esker::{Keyspace, ReadOptions, Readable, Slice, Snapshot};
 
 /// The number of records that a scan reads by point lookups after it hits damage, before it resumes scanning.
 const LOOKED_UP: usize = 256;
@@ -18,7 +18,7 @@ pub(crate) fn each_intact(
     records: usize,
     mut visit: impl FnMut(&Slice, &Slice) -> Result<bool>,
 ) -> Result<Option<Vec<u8>>> {
-    for (seen, entry) in heads.range_with(from.to_vec().., &uncached()).enumerate() {
+    for (seen, entry) in heads.with(uncached()).range(from.to_vec()..).enumerate() {
         let (storage_key, head) = entry.map_err(failure::of_read)?;
         if seen == records || !visit(&storage_key, &head)? {
             return Ok(Some(storage_key.to_vec()));
@@ -51,7 +51,7 @@ pub(crate) fn each_record_noting(
 ) -> Option<Vec<u8>> {
     loop {
         let mut failed = false;
-        for entry in heads.range_with(from.clone().., &uncached().snapshot(snapshot)) {
+        for entry in heads.with(uncached().snapshot(snapshot)).range(from.clone()..) {
             let Ok((storage_key, head)) = entry.map_err(failure::of_read).inspect_err(&note) else {
                 failed = true;
                 break;
@@ -66,7 +66,9 @@ pub(crate) fn each_record_noting(
         }
         // Other tables may have newer records in the damaged range, and those can be read.
         let (mut looked_up, mut next) = (0, None);
-        for entry in snapshot.readable_in(heads, from.clone()..) {
+        for entry in
+            heads.with(ReadOptions::new().snapshot(&snapshot).skip_damaged(true)).range(from.clone()..)
+        {
             let Ok((storage_key, _)) = entry else {
                 next = readable_after(heads, snapshot, &from);
                 break;
@@ -77,7 +79,7 @@ pub(crate) fn each_record_noting(
             }
             looked_up += 1;
             // This fails if the damaged table may have a newer record.
-            let head = snapshot.get_in(heads, &storage_key);
+            let head = snapshot.keyspace(heads).get(&storage_key);
             let is_deleted = matches!(head, Ok(None));
             if !is_deleted && !visit(&storage_key, head.ok().flatten().as_ref()) {
                 return Some(storage_key.to_vec());
@@ -99,7 +101,7 @@ fn move_behind(from: &mut Vec<u8>, key: &[u8]) {
 /// block is unknown. So the search probes tokens at doubling distances, and then bisects the last interval.
 /// Returns `None` if nothing after `at` can be read.
 fn readable_after(heads: &Keyspace, snapshot: &Snapshot, at: &[u8]) -> Option<Vec<u8>> {
-    let first_from = |token: u64| snapshot.range_in(heads, token.to_be_bytes().to_vec()..).next();
+    let first_from = |token: u64| snapshot.keyspace(heads).range(token.to_be_bytes().to_vec()..).next();
     let Token(start) = layout::token(at);
     let (mut damaged, mut readable) = (start, None);
     for step in 0..u64::BITS {

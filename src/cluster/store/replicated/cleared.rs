@@ -11,7 +11,7 @@ use crate::store::failure::Result;
 use crate::store::layout::TOKEN_LEN;
 use crate::store::lock::{read_locked, write_locked};
 use crate::store::record::{self, HeadRecord, newest};
-use esker::{Db, Error, Keyspace, WriteBatch};
+use esker::{Db, Error, Keyspace, Writable, WriteBatch};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
@@ -93,19 +93,23 @@ impl Cleared {
 }
 
 /// A batch that stores what has been cleared, and whether records may still contain it.
-pub(super) fn batch_with(bodies: &Keyspace, cleared: Option<&SiblingSet>, untidy: bool) -> WriteBatch {
+pub(super) fn batch_with(
+    bodies: &Keyspace,
+    cleared: Option<&SiblingSet>,
+    untidy: bool,
+) -> esker::Result<WriteBatch> {
     let (mut batch, mut bytes) = (WriteBatch::new(), Vec::new());
     if let Some(cleared) = cleared {
         record::encode(&mut bytes, cleared, &[], |_| false);
-        bodies.put_to(&mut batch, CLEARED, bytes);
+        batch.keyspace(bodies).put(CLEARED, bytes)?;
     } else {
         // Opening the store reads these keys. The deletes keep those reads from reaching a damaged table.
-        bodies.delete_to(&mut batch, CLEARED);
+        batch.keyspace(bodies).delete(CLEARED)?;
     }
     if untidy && cleared.is_some() {
-        bodies.put_to(&mut batch, UNTIDY, b"")
+        batch.keyspace(bodies).put(UNTIDY, b"")?;
     } else {
-        bodies.delete_to(&mut batch, UNTIDY)
-    };
-    batch
+        batch.keyspace(bodies).delete(UNTIDY)?;
+    }
+    Ok(batch)
 }

@@ -8,7 +8,7 @@ use crate::store::engine::uncached;
 use crate::store::failure::{self, Result};
 use crate::store::layout::is_counted;
 use crate::store::lock::locked;
-use esker::{Db, Keyspace};
+use esker::{Db, Keyspace, Readable};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
@@ -163,7 +163,7 @@ impl KeyCounter {
             db.snapshot()
         };
         let mut in_snapshot = KeyCounts { complete: true, ..KeyCounts::default() };
-        let counted = heads.range_with(.., &uncached().snapshot(&snapshot)).try_for_each(|entry| {
+        let counted = heads.with(uncached().snapshot(&snapshot)).range(..).try_for_each(|entry| {
             let (storage_key, head) = entry.map_err(failure::of_read)?;
             let end = cleared.end(&storage_key, &head)?.filter(|_| is_counted(&storage_key));
             in_snapshot.change(end, 1);

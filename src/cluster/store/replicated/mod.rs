@@ -28,7 +28,7 @@ use crate::store::operation::{Executed, joined};
 use crate::store::record::{HeadRecord, Newest, ReplacedDot};
 use crate::store::watermark::{Settlement, Watermark};
 use cleared::Cleared;
-use esker::{Db, Durability, Keyspace, ReadOptions, Slice, WriteBatch};
+use esker::{Db, Durability, Keyspace, ReadOptions, Readable, Slice, Writable, WriteBatch};
 use key_count::KeyCounter;
 use std::ops::Range;
 use std::sync::Arc;
@@ -242,7 +242,7 @@ impl ReplicatedKeyspace {
     ) -> Result<()> {
         let Content::Value { hash, len, body: body @ Body::Elsewhere } = content else { return Ok(()) };
         let key = layout::body_key(storage_key, dot);
-        let bytes = self.bodies.get_with(&key, options).map_err(failure::of_read)?;
+        let bytes = self.bodies.with(options).get(&key).map_err(failure::of_read)?;
         *body = checked_body(bytes, dot, *hash, *len)?;
         Ok(())
     }
@@ -278,7 +278,7 @@ impl ReplicatedKeyspace {
         options: &ReadOptions,
         separate: impl FnOnce(&Slice) -> Result<SiblingSet>,
     ) -> Result<Value> {
-        let Some(head) = self.heads.get_with(storage_key, options).map_err(failure::of_read)? else {
+        let Some(head) = self.heads.with(options).get(storage_key).map_err(failure::of_read)? else {
             return Ok(None);
         };
         match Newest::of(&head, wall_millis, self.cleared.spares()).map_err(|error| error.at(storage_key))? {
@@ -327,8 +327,8 @@ impl ReplicatedKeyspace {
         cleared.join(clock);
         let leaves_nothing = self.survey.is_covered_by(&cleared);
         let cleared = SiblingSet::from_parts(cleared, Vec::new());
-        let mut batch = cleared::batch_with(&self.bodies, Some(&cleared), true);
-        self.bodies.put_to(&mut batch, DELETED, b"");
+        let mut batch = cleared::batch_with(&self.bodies, Some(&cleared), true).map_err(failure::of_write)?;
+        batch.keyspace(&self.bodies).put(DELETED, b"").map_err(failure::of_write)?;
         let _one = locked(&self.cleared.marking);
         let commit = engine.submit(&batch, deferred(Durability::Synced))?;
         self.cleared.replace(cleared);
@@ -347,7 +347,8 @@ impl ReplicatedKeyspace {
     /// Rewrites the keys that record the clears. The caller must hold all stripes.
     pub(crate) fn keep_clears_again(&self, engine: &Engine) -> Result<()> {
         let batch =
-            cleared::batch_with(&self.bodies, self.cleared.get().as_deref(), self.cleared.is_untidy());
+            cleared::batch_with(&self.bodies, self.cleared.get().as_deref(), self.cleared.is_untidy())
+                .map_err(failure::of_write)?;
         engine.submit(&batch, no_stall(Durability::Synced)).map(drop)
     }
 
@@ -360,7 +361,7 @@ impl ReplicatedKeyspace {
     /// from the records after it is next opened.
     pub(crate) fn distrust_files(&self) -> Result<()> {
         let _one = locked(&self.cleared.marking);
-        self.bodies.put_with(DELETED, b"", no_stall(Durability::Synced)).map_err(failure::of_write)?;
+        self.bodies.with(no_stall(Durability::Synced)).put(DELETED, b"").map_err(failure::of_write)?;
         self.doubt_files();
         Ok(())
     }
@@ -382,7 +383,7 @@ impl ReplicatedKeyspace {
             return Ok(());
         }
         let mut batch = WriteBatch::new();
-        self.bodies.delete_to(&mut batch, DELETED);
+        batch.keyspace(&self.bodies).delete(DELETED).map_err(failure::of_write)?;
         engine.submit(&batch, no_stall(Durability::Buffered))?;
         self.set_trust(true);
         Ok(())

@@ -15,7 +15,7 @@ use crate::store::failure::{OpenError, Result, StoreFailure};
 use crate::store::keyspace::{KeyspaceDefinition, KeyspaceId};
 use crate::store::layout;
 use crate::store::lock::{read_locked, write_locked};
-use esker::{Keyspace, WriteBatch};
+use esker::{Keyspace, Writable, WriteBatch};
 use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock, RwLockReadGuard};
 
@@ -36,8 +36,12 @@ impl Registry {
     }
 
     /// Adds a write to `batch` that stores the list of `keyspaces`.
-    pub(crate) fn put_to(node: &Keyspace, batch: &mut WriteBatch, keyspaces: &Keyspaces) {
-        node.put_to(batch, KEYSPACES_KEY, encode(keyspaces.values().map(|open| &open.definition)));
+    pub(crate) fn put_to(
+        node: &Keyspace,
+        batch: &mut WriteBatch,
+        keyspaces: &Keyspaces,
+    ) -> esker::Result<()> {
+        batch.keyspace(node).put(KEYSPACES_KEY, encode(keyspaces.values().map(|open| &open.definition)))
     }
 
     pub(crate) fn get(&self, id: KeyspaceId) -> Result<Arc<ReplicatedKeyspace>> {

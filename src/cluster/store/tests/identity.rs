@@ -5,7 +5,7 @@ use super::*;
 use crate::Random;
 use crate::causality::{HybridClock, LEASE_MILLIS, millis_of};
 use crate::store::replicated::registry;
-use esker::Env as _;
+use esker::env::Env as _;
 use esker::testing::CrashMode;
 
 /// Makes the store a member of a cluster with several nodes.
@@ -210,8 +210,8 @@ fn a_repaired_store_has_a_new_actor_and_is_not_ready() {
     store.close().unwrap();
     drop(store);
     let repair = || {
-        let options = esker::RepairOptions::new().env(Arc::new(env.clone()));
-        esker::repair("node", options).unwrap()
+        let options = esker::tools::RepairOptions::new().env(Arc::new(env.clone()));
+        esker::tools::repair("node", options).unwrap()
     };
     assert!(repair().is_intact());
     let store = open(&env, 2);

@@ -1,7 +1,8 @@
 //! Tests that engine options apply to both engine keyspaces of a replicated keyspace, and survive a restart.
 
 use super::*;
-use esker::{ByLevel, KeyspaceOptions};
+use esker::KeyspaceOptions;
+use esker::options::ByLevel;
 use std::collections::BTreeMap;
 
 fn said(store: &Store) -> Vec<String> {

@@ -6,7 +6,7 @@ use super::*;
 use crate::causality::Period;
 use crate::store::Gaps;
 use crate::store::damage::Mended;
-use esker::Env as _;
+use esker::env::Env as _;
 
 const KEYS: usize = 1500;
 

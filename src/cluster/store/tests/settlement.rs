@@ -3,7 +3,9 @@
 use super::*;
 use crate::causality::{Period, Periods, millis_of};
 use crate::ring::Token;
-use esker::{Db, Env as _, RepairOptions};
+use esker::Db;
+use esker::env::Env as _;
+use esker::tools::RepairOptions;
 use std::time::Duration;
 
 /// The period that begins after every write of these tests.
@@ -172,7 +174,7 @@ fn a_repaired_store_makes_no_claims() {
     store.close().unwrap();
     drop(store);
     env.remove_file("node/CURRENT".as_ref()).unwrap();
-    esker::repair("node", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
+    esker::tools::repair("node", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
     let store = open(&env, 2);
     let settlement = store.settlement();
     assert_eq!((settlement.verified, settlement.promised), (Period(0), after_now()));

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Random;
-use esker::LocalEnv;
+use esker::env::LocalEnv;
 use esker::testing::CrashMode;
 
 fn increment(store: &Store, key: &[u8]) -> u64 {

@@ -18,7 +18,7 @@ use crate::store::layout;
 use crate::store::lock::locked;
 use crate::store::operation::{Executed, Page, Proposed, Record, StoreOutcome, Vote};
 use crate::store::replicated::ReplicatedKeyspace;
-use esker::{Commit, Durability, Slice, WriteBatch};
+use esker::{Commit, Durability, Slice, Writable, WriteBatch};
 use std::sync::{Arc, Mutex};
 
 const PROMISES_KEY: &str = "promises";
@@ -140,7 +140,7 @@ impl Acceptor {
                 return Err(StoreFailure::Outvoted(highest));
             }
             set.join(&vote_for(sibling), ConflictMode::Linearizable);
-            batch.put(replicated, &storage_key, &before, &set);
+            batch.put(replicated, &storage_key, &before, &set)?;
         }
         let is_synced = protected!(self.engine.config, DurableVotes);
         let durability = if is_synced { Durability::Synced } else { Durability::Buffered };
@@ -170,7 +170,10 @@ impl Acceptor {
         if ballot <= promises.ceiling {
             if next.is_none() && promises.ceiling.0 - ballot.0 < CEILING_LEAD / 2 {
                 let mut batch = WriteBatch::new();
-                self.engine.node.put_to(&mut batch, PROMISES_KEY, ceiling.to_le_bytes());
+                batch
+                    .keyspace(&self.engine.node)
+                    .put(PROMISES_KEY, ceiling.to_le_bytes())
+                    .map_err(failure::of_write)?;
                 // After a failure, the vote that needs the ceiling writes it.
                 *next = self
                     .engine
@@ -182,7 +185,7 @@ impl Acceptor {
         }
         *next = None;
         let (Engine { node, config, .. }, options) = (&self.engine, no_stall(Durability::Synced));
-        (config.wait)(&mut || result = node.put_with(PROMISES_KEY, ceiling.to_le_bytes(), options));
+        (config.wait)(&mut || result = node.with(options).put(PROMISES_KEY, ceiling.to_le_bytes()));
         result.map_err(failure::of_write)?;
         promises.ceiling = Ballot(ceiling);
         Ok(())

@@ -4,7 +4,8 @@
 
 use super::Watermark;
 use crate::store::record::{self, HeadRecord, Leftover, newest};
-use esker::{Fold, Folded, Shadow, Slice};
+use esker::Slice;
+use esker::hooks::{Fold, Folded, Shadow};
 use std::sync::Arc;
 
 /// The name of the fold. The engine stores it with every keyspace of records.

@@ -157,8 +157,8 @@ mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;
     use crate::compaction::Choice;
+    use crate::hooks::{Fold, Folded, Shadow};
     use crate::options::{CompactionStrategy, KeyspaceOptions};
-    use crate::{Fold, Folded, Shadow};
     use std::sync::Arc;
 
     /// Returns the tables that are picked only when the keyspace is idle.

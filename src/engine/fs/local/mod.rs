@@ -317,8 +317,8 @@ mod tests {
         db.checkpoint(at("checkpoint")).unwrap();
         db.backup(at("backups")).unwrap();
         db.close().unwrap();
-        crate::Backups::open(at("backups")).unwrap().restore(None, at("restored")).unwrap();
-        crate::repair(at("store"), crate::RepairOptions::default()).unwrap();
+        crate::tools::Backups::open(at("backups")).unwrap().restore(None, at("restored")).unwrap();
+        crate::tools::repair(at("store"), crate::tools::RepairOptions::default()).unwrap();
         for name in ["store", "checkpoint", "restored"] {
             let db = crate::Db::open(at(name)).unwrap();
             assert!(db.contains_key("4999").unwrap() && db.contains_key("in the log").unwrap());

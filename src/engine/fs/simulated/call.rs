@@ -8,42 +8,42 @@ use std::path::PathBuf;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Op {
-    /// [`Env::create`](crate::Env::create) or [`Env::create_mapped`](crate::Env::create_mapped).
+    /// [`Env::create`](crate::env::Env::create) or [`Env::create_mapped`](crate::env::Env::create_mapped).
     Create,
-    /// [`Env::open`](crate::Env::open).
+    /// [`Env::open`](crate::env::Env::open).
     Open,
-    /// [`Env::map`](crate::Env::map).
+    /// [`Env::map`](crate::env::Env::map).
     Map,
-    /// [`Env::truncate`](crate::Env::truncate).
+    /// [`Env::truncate`](crate::env::Env::truncate).
     Truncate,
-    /// [`Env::write_again`](crate::Env::write_again).
+    /// [`Env::write_again`](crate::env::Env::write_again).
     WriteAgain,
-    /// [`Env::file_len`](crate::Env::file_len).
+    /// [`Env::file_len`](crate::env::Env::file_len).
     FileLen,
-    /// [`Env::read_dir`](crate::Env::read_dir).
+    /// [`Env::read_dir`](crate::env::Env::read_dir).
     ReadDir,
-    /// [`Env::create_dir_all`](crate::Env::create_dir_all).
+    /// [`Env::create_dir_all`](crate::env::Env::create_dir_all).
     CreateDirAll,
-    /// [`Env::remove_dir_all`](crate::Env::remove_dir_all).
+    /// [`Env::remove_dir_all`](crate::env::Env::remove_dir_all).
     RemoveDirAll,
-    /// [`Env::remove_file`](crate::Env::remove_file).
+    /// [`Env::remove_file`](crate::env::Env::remove_file).
     RemoveFile,
-    /// [`Env::rename`](crate::Env::rename).
+    /// [`Env::rename`](crate::env::Env::rename).
     Rename,
-    /// [`Env::hard_link`](crate::Env::hard_link).
+    /// [`Env::hard_link`](crate::env::Env::hard_link).
     HardLink,
-    /// [`Env::sync_dir`](crate::Env::sync_dir).
+    /// [`Env::sync_dir`](crate::env::Env::sync_dir).
     SyncDir,
-    /// [`Env::lock`](crate::Env::lock).
+    /// [`Env::lock`](crate::env::Env::lock).
     Lock,
-    /// [`WritableFile::append`](crate::WritableFile::append).
+    /// [`WritableFile::append`](crate::env::WritableFile::append).
     Append,
-    /// [`WritableFile::sync`](crate::WritableFile::sync) or
-    /// [`Env::sync_beside_writer`](crate::Env::sync_beside_writer).
+    /// [`WritableFile::sync`](crate::env::WritableFile::sync) or
+    /// [`Env::sync_beside_writer`](crate::env::Env::sync_beside_writer).
     Sync,
-    /// [`WritableFile::reserve`](crate::WritableFile::reserve).
+    /// [`WritableFile::reserve`](crate::env::WritableFile::reserve).
     Reserve,
-    /// [`WritableFile::take_back`](crate::WritableFile::take_back).
+    /// [`WritableFile::take_back`](crate::env::WritableFile::take_back).
     TakeBack,
     /// A positioned read.
     Read,

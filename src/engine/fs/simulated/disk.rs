@@ -45,7 +45,7 @@ pub(super) struct File {
     dirty_from: usize,
     /// The length up to which space is reserved. `live` may be shorter; see [`File::reserve`].
     reserved: u64,
-    /// The length that [`Env::allocate`](crate::Env::allocate) has given it. It outlasts crashes.
+    /// The length that [`Env::allocate`](crate::env::Env::allocate) has given it. It outlasts crashes.
     pub(super) allocated: u64,
     /// The number of open handles and maps.
     handles: usize,

@@ -36,7 +36,7 @@ const LATEST_REPORT: Duration = Duration::from_secs(30);
 ///
 /// ```
 /// use esker::testing::{CrashMode, Fault, SimEnv};
-/// use esker::{Env, WritableFile};
+/// use esker::env::{Env, WritableFile};
 /// use std::path::Path;
 ///
 /// let env = SimEnv::new();

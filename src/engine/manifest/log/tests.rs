@@ -24,7 +24,7 @@ fn read(dir: &Path, recovery: Recovery) -> Result<Loaded> {
 
 /// A MANIFEST with a snapshot and two edits, and the offset of each edit's record.
 fn three(dir: &Path) -> (PathBuf, Vec<u64>) {
-    let mut manifest = Manifest::create(&LocalEnv, dir, &Keys::NONE, 1, 0, &keyspace(0, "a"), false).unwrap();
+    let mut manifest = Manifest::create(&LocalEnv, dir, &Keys::NONE, 1, 0, &keyspace(0, "a")).unwrap();
     let mut starts = vec![HEADER_LEN as u64];
     for (id, name) in [(1, "b"), (2, "c")] {
         starts.push(manifest.len);
@@ -41,7 +41,7 @@ fn what_is_written_is_read_and_a_new_one_takes_over() {
     let loaded = read(dir.path(), Recovery::Absolute).unwrap();
     assert_eq!((names(&loaded), loaded.number, loaded.end), (vec!["a", "b", "c"], 1, LogEnd::Clean));
     let mut next =
-        Manifest::create(&LocalEnv, dir.path(), &Keys::NONE, 9, 1, &loaded.state.snapshot(), false).unwrap();
+        Manifest::create(&LocalEnv, dir.path(), &Keys::NONE, 9, 1, &loaded.state.snapshot()).unwrap();
     next.append(&keyspace(3, "d")).unwrap();
     let loaded = read(dir.path(), Recovery::Absolute).unwrap();
     assert_eq!((names(&loaded), loaded.number), (vec!["a", "b", "c", "d"], 9));
@@ -126,8 +126,7 @@ fn what_is_missing_is_said() {
 #[test]
 fn an_edit_that_breaks_an_invariant_is_corruption_at_its_offset() {
     let dir = tempfile::tempdir().unwrap();
-    let mut manifest =
-        Manifest::create(&LocalEnv, dir.path(), &Keys::NONE, 1, 0, &keyspace(0, "a"), false).unwrap();
+    let mut manifest = Manifest::create(&LocalEnv, dir.path(), &Keys::NONE, 1, 0, &keyspace(0, "a")).unwrap();
     let at = manifest.len;
     manifest.append(&keyspace(1, "a")).unwrap();
     match read(dir.path(), Recovery::TolerateTornTail).unwrap_err() {

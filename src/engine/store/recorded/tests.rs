@@ -3,12 +3,12 @@
 
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
+use crate::hooks::{Fold, Folded, Shadow};
 use crate::manifest::encode_current;
+use crate::options::{ByLevel, CompactionStrategy, Compression};
 use crate::record::{LogHeader, LogKind, append_record, encode_header};
-use crate::{
-    Builder, ByLevel, CompactionStrategy, Compression, Db, Error, Fold, Folded, Keyspace, KeyspaceOptions,
-    RepairOptions, Shadow,
-};
+use crate::tools::RepairOptions;
+use crate::{Builder, Db, Error, Keyspace, KeyspaceOptions};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -210,7 +210,7 @@ fn a_copy_and_a_repaired_store_have_the_options() {
             std::fs::remove_file(entry.path()).unwrap();
         }
     }
-    crate::repair(&store, RepairOptions::default()).unwrap();
+    crate::tools::repair(&store, RepairOptions::default()).unwrap();
     assert_eq!(said(&Db::open(&store).unwrap(), "k"), "format plain, ttl 5s", "tables say it too");
 }
 
@@ -227,14 +227,8 @@ fn released(dir: &Path) {
     std::fs::write(dir.join("CURRENT"), encode_current(1)).unwrap();
 }
 
-/// Returns the MANIFEST's feature bits that a program must support to write the store.
-fn features(dir: &Path) -> u8 {
-    let current = std::fs::read_to_string(dir.join("CURRENT")).unwrap();
-    std::fs::read(dir.join(current.split(' ').next().unwrap())).unwrap()[20]
-}
-
 #[test]
-fn a_store_of_the_first_release_has_the_defaults_and_stays_one_until_it_has_options() {
+fn a_store_of_the_first_release_has_the_defaults_until_it_gets_options() {
     let dir = tempfile::tempdir().unwrap();
     released(dir.path());
     let db = Db::open(dir.path()).unwrap();
@@ -243,14 +237,12 @@ fn a_store_of_the_first_release_has_the_defaults_and_stays_one_until_it_has_opti
     assert_eq!((db.options().ttl, db.options().format.at(0).as_str()), (None, "block"));
     db.put("k", "v").unwrap();
     db.flush().unwrap();
-    assert_eq!(features(dir.path()), 0, "0.1.0 can still write it");
     let new = db.create_keyspace("new", KeyspaceOptions::new()).unwrap();
     assert_eq!(new.options().format.at(0), "dict");
     db.set_options(ttl(5)).unwrap();
-    assert_eq!(features(dir.path()), 1, "0.1.0 would drop the options");
     db.close().unwrap();
     let db = Db::open(dir.path()).unwrap();
-    assert_eq!((features(dir.path()), said(&db, "default")), (1, "format block, ttl 5s".to_owned()));
+    assert_eq!(said(&db, "default"), "format block, ttl 5s");
     assert_eq!(db.keyspace("new").unwrap().options().format.at(0), "dict");
 }
 
@@ -262,7 +254,8 @@ fn a_builder_does_not_shorten_the_time_to_live_that_an_early_release_has_recorde
     let own = crate::options::Chosen::of(&ttl(7));
     let record = KeyspaceRecord { name: "default".to_owned(), log: true, own, ..KeyspaceRecord::default() };
     let edit = VersionEdit::of(KeyspaceEdit { id: 0, record: Some(record), ..KeyspaceEdit::default() });
-    let (env, first) = (std::sync::Arc::new(crate::LocalEnv), VersionEdit { next_keyspace: Some(1), ..edit });
+    let (env, first) =
+        (std::sync::Arc::new(crate::env::LocalEnv), VersionEdit { next_keyspace: Some(1), ..edit });
     VersionSet::create(env, dir.path(), &crate::encryption::Keys::NONE, first).unwrap();
     // The command line gives no options, and must not settle the question.
     Db::open(dir.path()).unwrap().close().unwrap();

@@ -59,8 +59,8 @@ pub struct Generation {
     pub files: u64,
     /// Their size in bytes, including the files that it shares with other generations.
     pub bytes: u64,
-    /// In the result of [`Backups::restore`](crate::Backups::restore): what the store may lack. Otherwise
-    /// empty.
+    /// In the result of [`Backups::restore`](crate::tools::Backups::restore): what the store may lack.
+    /// Otherwise empty.
     pub warnings: Vec<RestoreWarning>,
 }
 

@@ -27,9 +27,9 @@ const EARLIER_MARKS: &[&str] = &["BACKUP", "BACKUP.lock"];
 /// The memory budget for the check of one node's store. The writes in its log take more.
 const CHECK_MEMORY: usize = 16 << 20;
 
-/// A backup of a cluster in progress: a new generation in a directory of [backups](crate::Backups), with one
-/// store for each node. `esker cluster backup` makes these. If it is dropped before it is complete, the next
-/// backup reuses its files.
+/// A backup of a cluster in progress: a new generation in a directory of [backups](crate::tools::Backups),
+/// with one store for each node. `esker cluster backup` makes these. If it is dropped before it is complete,
+/// the next backup reuses its files.
 #[derive(Debug)]
 pub struct ClusterBackup {
     new: NewGeneration,
@@ -98,9 +98,9 @@ impl ClusterBackup {
 
     /// Reads and checks the copy of every node, and then completes the generation durably. In a bucket, it
     /// skips the tables that an earlier backup is known to have checked. The arguments become the
-    /// generation's [`identity`](crate::Generation::identity),
-    /// [`created_millis`](crate::Generation::created_millis), [`is_partial`](crate::Generation::is_partial)
-    /// and [`state`](crate::Generation::state).
+    /// generation's [`identity`](crate::tools::Generation::identity),
+    /// [`created_millis`](crate::tools::Generation::created_millis),
+    /// [`is_partial`](crate::tools::Generation::is_partial) and [`state`](crate::tools::Generation::state).
     ///
     /// # Errors
     /// `Corruption` or `MissingFile` if a copy is damaged; the path ends with the node and the file.

@@ -43,15 +43,16 @@ const OPEN_SEGMENTS: usize = 64;
 
 /// # Back up once
 impl Db {
-    /// Adds a generation to the [backups](crate::Backups) in `to`: a [bucket](BackupPlace), or a directory,
-    /// which is created if it is missing. The generation captures the store's state at the start of the call,
-    /// or the moment that a [reader](Db::open_reader) sees, and is durable when the call returns. Reads
-    /// continue, and writers pause only briefly. On Linux, a reader also syncs the store's log.
+    /// Adds a generation to the [backups](crate::tools::Backups) in `to`: a [bucket](BackupPlace), or a
+    /// directory, which is created if it is missing. The generation captures the store's state at the start
+    /// of the call, or the moment that a [reader](Db::open_reader) sees, and is durable when the call
+    /// returns. Reads continue, and writers pause only briefly. On Linux, a reader also syncs the store's
+    /// log.
     ///
     /// Only the tables and the part of the log that the directory lacks are copied, and each is checked for
     /// damage. No file is linked, so damage to the store does not reach the backup. The store remembers its
-    /// [identity](crate::Generation::identity), and the checksums of its tables, so that the next backup need
-    /// not read them. A store that was opened read-only remembers nothing: see
+    /// [identity](crate::tools::Generation::identity), and the checksums of its tables, so that the next
+    /// backup need not read them. A store that was opened read-only remembers nothing: see
     /// [`backup_for`](Db::backup_for).
     ///
     /// After an error or a crash, all earlier generations are intact, and the new one is complete or absent.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 /// Gets the bytes of each part of a transfer.
 pub(super) type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 
-/// Where [backups](crate::Backups) lie: a directory or a [`Bucket`]. Every path converts to this. Both have
-/// the same layout, so any tool can copy one to the other.
+/// Where [backups](crate::tools::Backups) lie: a directory or a [`Bucket`]. Every path converts to this. Both
+/// have the same layout, so any tool can copy one to the other.
 #[derive(Clone)]
 pub struct BackupPlace {
     /// The directory, or the URL of the bucket.

@@ -51,8 +51,8 @@ impl BackupCheck {
 
 impl Backups {
     /// Reads all files of a generation, or of all generations if `generation` is `None`, and compares their
-    /// checksums. A [continued](crate::Generation::is_continued) generation also needs the writes after it.
-    /// One that is removed meanwhile is no damage.
+    /// checksums. A [continued](crate::tools::Generation::is_continued) generation also needs the writes
+    /// after it. One that is removed meanwhile is no damage.
     ///
     /// # Errors
     /// `Invalid` if there is no such generation, or none at all. `Unsupported`, `Io`. Damage is not an error

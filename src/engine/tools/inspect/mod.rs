@@ -3,13 +3,14 @@
 use crate::batch::decode_payload;
 use crate::encryption::{KeySource, Keys, MasterKey};
 use crate::entry::Entry;
+use crate::env::LocalEnv;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, foreign};
 use crate::key_file;
 use crate::manifest::{self, StoreState, VersionEdit};
 use crate::record::{HEADER_LEN, Link, LogKind, Record, Salvage, peek_header};
 use crate::tables::FormatRegistry;
-use crate::{Error, LocalEnv, Result};
+use crate::{Error, Result};
 use esker_table::{
     BlockSource, ByteSource, Kind, Properties, ReadOptions, Run, TableFormat, Trailer, Verify,
 };
@@ -150,7 +151,7 @@ impl fmt::Display for Inspected<'_> {
 /// # let path = dir.path().join("CURRENT");
 /// # std::fs::write(&path, "MANIFEST-000005 00000000\n")?;
 /// let mut text = String::new();
-/// let result = esker::inspect(&path, esker::InspectOptions::new(), &mut |said| text += &said.to_string());
+/// let result = esker::tools::inspect(&path, esker::tools::InspectOptions::new(), &mut |said| text += &said.to_string());
 /// assert!(result.is_err(), "its checksum is wrong");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```

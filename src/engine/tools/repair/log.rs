@@ -3,16 +3,15 @@
 
 use super::knowledge::newer;
 use super::report::DamagedLog;
-use crate::batch::{Op, Ops, decode_payload, split_time};
+use crate::batch::{Op, Ops, decode_payload};
 use crate::fs::filename::FileName;
 use crate::manifest::{FileMeta, KeyspaceId};
 use crate::options::Recovery;
 use crate::options::TableIo;
-use crate::record::{Damage, Framing, LogKind, Salvage, segment_features, with_times};
+use crate::record::{Damage, Framing, LogKind, Salvage, segment_features};
 use crate::salvage::Entry;
 use crate::tools::table_writer::Output;
 use crate::{Error, Result, wal};
-use esker_table::footer::Features;
 use esker_table::{RangeTombstone, SeqNo, Slice};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -40,8 +39,6 @@ pub(super) struct OldLog<'a> {
     pub(super) last_used: u64,
     /// Keyspaces that operations name.
     pub(super) keyspaces: BTreeSet<KeyspaceId>,
-    /// The feature bits that copied segments need for the commits in the log.
-    features: Features,
 }
 
 impl<'a> OldLog<'a> {
@@ -86,19 +83,15 @@ impl<'a> OldLog<'a> {
             unborn,
             last_used: 0,
             keyspaces: BTreeSet::new(),
-            features: Features::default(),
         };
         let mut keyspaces = BTreeSet::new();
-        let (mut last_used, mut is_marked, mut has_times) = (0, false, false);
-        let damage = log.each_commit(&mut |number, payload, _, ops| {
+        let mut last_used = 0;
+        let damage = log.each_commit(&mut |number, _, _, ops| {
             last_used = number;
             keyspaces.extend(ops.iter().map(|op| op.keyspace));
-            is_marked |= ops.iter().any(|op| op.needs_mark());
-            has_times |= split_time(payload).0.is_some();
             Ok(())
         })?;
         (log.keyspaces, log.last_used) = (keyspaces, last_used);
-        log.features = with_times(segment_features(false, is_marked || has_times), has_times);
         // If recovery accepts the log, any damage is a torn tail. It holds nothing that was acknowledged as
         // synced.
         if !is_sound {
@@ -208,7 +201,7 @@ impl<'a> OldLog<'a> {
         self.each_commit(&mut |number, payload, _, _| {
             if copies.last().is_none_or(|copy| copy.old != number) {
                 let previous = copies.last_mut().map_or(Ok((0, 0)), Copy::finish)?;
-                copies.push(Copy::begin(output, number, previous, self.features)?);
+                copies.push(Copy::begin(output, number, previous)?);
             }
             copies.last_mut().map_or(Ok(()), |copy| copy.add(payload))
         })?;
@@ -228,7 +221,8 @@ struct Copy {
 impl Copy {
     /// Begins the copy of segment `old`. `previous` is the number and end offset of the preceding new
     /// segment.
-    fn begin(output: &Output<'_>, old: u64, previous: (u64, u64), features: Features) -> Result<Copy> {
+    fn begin(output: &Output<'_>, old: u64, previous: (u64, u64)) -> Result<Copy> {
+        let features = segment_features(false);
         let (number, io) = (output.number(), TableIo::Pread);
         let segment =
             wal::Segment::create_with(output.env, output.dir, number, previous, io, features, output.keys)?;

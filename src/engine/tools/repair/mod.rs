@@ -24,6 +24,7 @@ pub use report::{DamagedLog, RepairReport};
 
 use super::table_writer::Output;
 use crate::encryption::{Keys, MasterKey};
+use crate::env::LocalEnv;
 use crate::fs::filename::{FileName, LOST};
 use crate::fs::{Env, LendingEnv, LockMode, ReserveFile, foreign, refuses_links};
 use crate::key_file;
@@ -33,7 +34,7 @@ use crate::salvage::{Candidate, Scratch};
 use crate::store::{Settings, directory, known_log};
 use crate::tables::FormatRegistry;
 use crate::value_tables::ValueRepair;
-use crate::{Error, LocalEnv, Result, wal};
+use crate::{Error, Result, wal};
 use esker_table::TableFormat;
 use knowledge::Knowledge;
 use log::OldLog;
@@ -125,7 +126,7 @@ impl RepairOptions {
 /// # let dir = tempfile::tempdir()?;
 /// # let path = dir.path();
 /// assert!(matches!(
-///     esker::repair(path, esker::RepairOptions::new()),
+///     esker::tools::repair(path, esker::tools::RepairOptions::new()),
 ///     Err(esker::Error::NoStore { .. })
 /// ));
 /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -16,7 +16,7 @@ pub struct DamagedLog {
     pub bytes: u64,
 }
 
-/// What [`repair`](crate::repair) found and did.
+/// What [`repair`](crate::tools::repair) found and did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RepairReport {

@@ -85,13 +85,7 @@ pub(crate) struct LogBuffer {
     /// The number of the next segment, if it is prepared or being prepared. Once this is set, only that
     /// segment may follow the current one.
     pub(crate) next: Option<u64>,
-    /// Whether this segment and all later ones are [marked](crate::record::segment_features), so that they
-    /// may hold merge operands and entries with an expiry.
-    pub(crate) is_marked: bool,
-    /// Whether this segment and all later ones may hold commits that carry [their
-    /// time](crate::record::with_times).
-    pub(crate) has_times: bool,
-    /// Whether this segment and all later ones may hold [packed](super::packing) commits.
+    /// Whether commits have been [packed](super::packing) since the store was opened.
     pub(crate) has_packed: bool,
     /// No record of this segment has a lower sequence number.
     since: SeqNo,
@@ -116,8 +110,6 @@ impl LogBuffer {
             appended: 0,
             closed: VecDeque::new(),
             next: None,
-            is_marked: false,
-            has_times: false,
             has_packed: false,
             since: next_seqno,
             values: Vec::new(),
@@ -188,23 +180,6 @@ impl LogBuffer {
         if ValueSegment::is_dense(bytes, self.offset) && self.value_segments.len() < MAX_VALUE_SEGMENTS {
             self.value_segments.push(ValueSegment { number: self.segment, seqnos, values, file: None });
         }
-    }
-
-    /// Switches to a [marked](crate::record::segment_features) segment, which may hold merge operands and
-    /// entries with an expiry. The caller need not wait until the mark is durable: a segment's header is
-    /// synced before its first record is written.
-    #[cold]
-    pub(crate) fn mark(&mut self, number: impl Fn() -> u64) {
-        // The next segment's link can only describe a segment that has a record, so append an empty one.
-        if self.offset == HEADER_LEN as u64 {
-            self.append_payload(&[]);
-        }
-        // An already prepared segment may lack the mark, but it must come next. Rotate through it first.
-        if self.next.is_some() {
-            self.rotate(&number);
-        }
-        self.rotate(number);
-        self.is_marked = true;
     }
 
     /// Makes room for a payload of `len` bytes, so that appending it does not allocate.
@@ -371,15 +346,5 @@ mod tests {
         assert_eq!(link(&buffer), Link { end: second, synced: (1, first) });
         buffer.synced = (3, buffer.offset);
         assert_eq!(buffer.synced_offset(), buffer.offset);
-    }
-
-    #[test]
-    fn the_mark_passes_a_segment_that_was_prepared_without_it() {
-        let mut buffer = LogBuffer::new(1, 1, false);
-        buffer.append_payload(&[b"first"]);
-        buffer.next = Some(2);
-        buffer.mark(|| 3);
-        let closed: Vec<u64> = buffer.closed.iter().map(|(number, _)| *number).collect();
-        assert_eq!((closed, buffer.segment), (vec![1, 2], 3));
     }
 }

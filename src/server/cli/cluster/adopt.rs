@@ -18,9 +18,6 @@ use serde_json::{Value, json};
 pub(crate) struct Adopt {
     #[command(flatten)]
     login: Login,
-    /// Has no effect. It is accepted because older versions needed it.
-    #[arg(long, hide = true)]
-    alone: bool,
     /// Print a JSON object with `keyspace` and `pairs`.
     #[arg(long)]
     json: bool,

@@ -246,7 +246,7 @@ fn a_backup_after_flushall_leaves_the_good_one() {
     // A generation of a store in the same directory is never taken for one of a cluster, nor the other way
     // round.
     expect(esker(&["restore", "--db", &path("store"), to]), 2, "esker cluster restore");
-    let id = &esker::Backups::open(to).unwrap().generation(1).unwrap().nodes[0];
+    let id = &esker::tools::Backups::open(to).unwrap().generation(1).unwrap().nodes[0];
     expect(esker(&["restore", "--db", &path("store"), "--node", id, "--generation", "1", to]), 0, "");
     expect(esker(&["get", "--db", &path("store"), "k"]), 0, "precious");
     expect(esker(&["backup", "create", "--db", &path("store"), to]), 0, "generation 3");

@@ -150,7 +150,7 @@ fn an_interrupted_adoption_can_be_finished() {
     assert!(node.ask(&["SET", "late", "1"]).starts_with("-TRYAGAIN "));
     assert!(node.ask(&["INCR", "late"]).starts_with("-TRYAGAIN "));
     assert!(node.ask(&["GET", "U+01F600"]).starts_with("GRINNING FACE"));
-    adopt(&node, &["default", "--alone"]).text(0);
+    adopt(&node, &["default"]).text(0);
     assert_eq!(node.ask(&["SET", "late", "1"]), "+OK");
     node.stop();
     let scan = esker(&["scan", "--db", &dir]);
@@ -174,13 +174,13 @@ fn restricted_users_cannot_adopt() {
         assert!(refused.sentence(2).contains("ESKER_USER"), "{command:?}");
     }
     esker(&["cluster", "status", "--at", &node.http, "--user=secret"]).text(0);
-    assert!(adopt(&node, &["default", "--alone"]).sentence(2).contains("--user"));
-    let wrong = adopt(&node, &["default", "--alone", "--user", "wrong"]);
+    assert!(adopt(&node, &["default"]).sentence(2).contains("--user"));
+    let wrong = adopt(&node, &["default", "--user", "wrong"]);
     let sentence = wrong.sentence(2);
     // The warning names the flag too, so check the error without it.
     let (error, warning) = sentence.split_once("(warning: ").expect("the flag causes a warning");
     assert!(error.contains("--user") && warning.contains("process list"), "{sentence}");
-    let ended = adopt(&node, &["default", "--alone", "--user", "default:secret"]);
+    let ended = adopt(&node, &["default", "--user", "default:secret"]);
     assert!(ended.text(0).contains("1 pairs were adopted"));
     assert!(ended.err.contains("process list"), "{}", ended.err);
 }
@@ -192,7 +192,7 @@ fn pairs_over_the_limit_are_reported_before_an_adoption_starts() {
     let large = format!("large\t{}\n", "x".repeat(2000));
     assert_eq!(esker_with(&["load", "--db", &dir, "-"], large.as_bytes()).status, 0);
     let node = Node::start(&dir, &["--max-pair-bytes", "1000"]);
-    let refused = adopt(&node, &["default", "--alone"]);
+    let refused = adopt(&node, &["default"]);
     assert!(
         refused.sentence(2).contains("`large`") && refused.sentence(2).contains("max-pair-bytes"),
         "{}",

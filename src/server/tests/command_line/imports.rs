@@ -3,9 +3,11 @@
 
 use crate::archive::unpack_archive;
 use crate::process::{Scratch, esker, picture, without_times};
+use esker::env::{Background, Env};
 use esker::operator::{Append, MergeOperator};
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Background, Db, Env, Error, KeyspaceOptions, Readable, RepairOptions};
+use esker::tools::RepairOptions;
+use esker::{Db, Error, KeyspaceOptions, Readable};
 use esker_migrate::{Engine, Mode, Source};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -196,14 +198,14 @@ fn an_attached_store_takes_writes_backups_and_repairs() {
         esker_migrate::import(&store, dir, Mode::Attach).unwrap();
         let resting = Db::builder().read_only(true).open(dir).unwrap();
         resting.backup(backups).unwrap();
-        esker::Backups::open(backups).unwrap().restore(None, copy).unwrap();
+        esker::tools::Backups::open(backups).unwrap().restore(None, copy).unwrap();
         drop(resting);
         // Without a MANIFEST, only their entries tell the bounds and the ages of attached tables.
         entries(copy)
             .iter()
             .filter(|path| ["MANIFEST", ".mirror"].iter().any(|part| path.to_str().unwrap().contains(part)))
             .for_each(|path| fs::remove_file(path).unwrap());
-        let report = esker::repair(copy, RepairOptions::new()).unwrap();
+        let report = esker::tools::repair(copy, RepairOptions::new()).unwrap();
         assert!(
             report.damaged_tables.is_empty()
                 && Db::open(copy).unwrap().keyspace("recovered").unwrap().len().unwrap() > 100
@@ -211,7 +213,7 @@ fn an_attached_store_takes_writes_backups_and_repairs() {
 
         // Nothing can be salvaged from such a table without its footer.
         let cut = &format!("{store}-cut");
-        esker::Backups::open(backups).unwrap().restore(None, cut).unwrap();
+        esker::tools::Backups::open(backups).unwrap().restore(None, cut).unwrap();
         let table = entries(cut).into_iter().find(|path| path.extension() == Some("sst".as_ref())).unwrap();
         let bytes = fs::read(&table).unwrap();
         fs::write(&table, &bytes[..bytes.len() - 1]).unwrap();
@@ -359,7 +361,8 @@ fn an_import_takes_only_a_free_place_and_a_resting_source() {
     assert!(refused(&scratch.path("committed"), db, &["--wal-dir", source]).contains("would be lost"));
     let inside = esker(&["export", "--to", "rocksdb", "--db", source, &format!("{source}/new")]);
     assert!(inside.sentence(2).contains("must not change"));
-    let lock = esker::LocalEnv.lock(&Path::new(source).join("LOCK"), esker::LockMode::Exclusive).unwrap();
+    let lock =
+        esker::env::LocalEnv.lock(&Path::new(source).join("LOCK"), esker::env::LockMode::Exclusive).unwrap();
     assert!(refused(source, db, &[]).contains("is in use"));
     drop(lock);
     // This is what a killed import leaves.

@@ -3,7 +3,8 @@
 
 use crate::archive::unpack_archive;
 use crate::process::{Scratch, esker, file_of, picture};
-use esker::{Backups, ClusterBackup, Db, RepairOptions};
+use esker::Db;
+use esker::tools::{Backups, ClusterBackup, RepairOptions};
 use std::fs;
 
 /// Unpacks the real stores, and adds what is left of them after a loss of files. Returns each directory with
@@ -50,8 +51,8 @@ fn every_call_names_the_engine_and_changes_nothing() {
             Db::open(dir).map(drop),
             Db::builder().read_only(true).open(dir).map(drop),
             Db::destroy(dir),
-            esker::repair(dir, RepairOptions::new()).map(drop),
-            esker::inspect(dir, esker::InspectOptions::new(), &mut |_| {}),
+            esker::tools::repair(dir, RepairOptions::new()).map(drop),
+            esker::tools::inspect(dir, esker::tools::InspectOptions::new(), &mut |_| {}),
             db.checkpoint(dir),
             db.backup(dir).map(drop),
             checkpoint.backup_for(dir, &ours).map(drop),

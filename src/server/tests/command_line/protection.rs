@@ -167,7 +167,7 @@ fn the_node_takes_no_more_writes_when_the_last_ones_are_sent() {
     let backups = &scratch.path("backups");
     fs::create_dir(backups).unwrap();
     // The backup cannot finish while another process uses its directory.
-    let in_use = esker::ClusterBackup::begin(backups).unwrap();
+    let in_use = esker::tools::ClusterBackup::begin(backups).unwrap();
     let node = Node::start(&scratch.db(), &["--backup-to", backups, "--shutdown-timeout=60s"]);
     assert_eq!(node.ask(&["SET", "k", "v"]), "+OK");
     let status = node.terminate_and(|node| {

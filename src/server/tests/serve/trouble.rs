@@ -298,11 +298,9 @@ fn metrics_are_named_as_prometheus_wants_them() {
         assert!(page.contains(&format!("# HELP {name} ")), "{name}");
         assert_eq!(kind == "counter", name.ends_with("_total"), "{name} is a {kind}");
         counters += usize::from(kind == "counter");
-        // The old name of a metric that is now in seconds is kept for existing dashboards.
-        let is_old = name == "esker_store_stalled_microseconds_total";
         let has_unit =
             ["microseconds", "milliseconds", "kilobytes", "minutes"].iter().any(|unit| name.contains(unit));
-        assert!(!has_unit || is_old, "{name} is in no base unit");
+        assert!(!has_unit, "{name} is in no base unit");
     }
     assert!(counters > 30 && page.contains("\nesker_store_stalled_seconds_total "), "{counters}");
 }

@@ -64,14 +64,14 @@ pub struct ContinuousBackup {
 impl Db {
     /// Begins to back up the store continuously to `to`, a [bucket](BackupPlace) or a directory. A thread
     /// makes a generation, and then syncs the log and sends its new part once a second. It sends nothing
-    /// while the store is idle. See [`restore_until`](crate::Backups::restore_until) for an example.
+    /// while the store is idle. See [`restore_until`](crate::tools::Backups::restore_until) for an example.
     ///
     /// Ingests, large commits, unlogged writes, and changes of keyspaces or keys arrive only with a new
     /// generation. Those are up to ten seconds apart, unless somebody [waits](ContinuousBackup::wait).
     ///
     /// The call does not reach out to `to`. Failures never stop writes. They show in
-    /// [`Stats::backup`](crate::Stats::backup), as events, and to those who wait. The backup tries again by
-    /// itself.
+    /// [`Stats::backup`](crate::stats::Stats::backup), as events, and to those who wait. The backup tries
+    /// again by itself.
     ///
     /// # Errors
     /// `Invalid` if one is running, if an option is zero, or if `to` is a URL as a text. `ReadOnly`,

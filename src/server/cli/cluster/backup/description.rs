@@ -8,7 +8,8 @@ use crate::backup::protocol::{state_from_text, state_to_text};
 use crate::cli::failure::Failure;
 use crate::cli::output::say;
 use crate::cli::progress;
-use esker::{BackupReport, ClusterBackup, Db};
+use esker::Db;
+use esker::tools::{BackupReport, ClusterBackup};
 use esker_cluster::store::Offline;
 use esker_cluster::{ClusterState, NodeId};
 use serde::{Deserialize, Serialize};
@@ -74,7 +75,7 @@ impl Description {
         }
     }
 
-    /// Decodes the [state](esker::Generation::state) of a generation that has `nodes`.
+    /// Decodes the [state](esker::tools::Generation::state) of a generation that has `nodes`.
     pub(crate) fn decode(text: &str, nodes: &[String]) -> Result<Description, Failure> {
         let Encoded { state, unready, steady } = serde_json::from_str(text).map_err(|_| newer())?;
         let described = match state {

@@ -13,7 +13,7 @@ use crate::backup::protocol::checksum;
 use crate::cli::failure::Failure;
 use crate::cli::output::say;
 use crate::http::is_plain_name;
-use esker::{BackupSource, Backups, ClusterBackup};
+use esker::tools::{BackupSource, Backups, ClusterBackup};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};

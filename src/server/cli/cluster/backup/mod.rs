@@ -1,5 +1,5 @@
 //! `esker cluster backup`: adds a generation with a checkpoint of every node to a directory of
-//! [backups](esker::Backups).
+//! [backups](esker::tools::Backups).
 //!
 //! All [checkpoints] are made first. Then the engine copies what the directory lacks, and verifies the
 //! copies. The generation also holds a [description] of the cluster.
@@ -24,7 +24,7 @@ use crate::cli::progress;
 use crate::database::now_ms;
 use checkpoints::{Checkpoint, Download, Leniency};
 use clap::{Args, ValueHint};
-use esker::{BackupReport, ClusterBackup, Generation};
+use esker::tools::{BackupReport, ClusterBackup, Generation};
 use esker_tools::size::human_size;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
