@@ -313,6 +313,46 @@ fn a_copy_brings_back_nothing_that_the_single_node_has_deleted() {
     }
 }
 
+/// Three members, of which the first `restored` ones have just started on copies from before a write.
+fn with_copies_put_back(seed: u64, restored: usize) -> World {
+    let mut world = filled(seed, 3, 0, 3);
+    (0..3).for_each(|id| assert!(world.copy_directory(id)));
+    assert!((0..10).any(|_| write(&mut world, 0)), "seed {seed}");
+    (0..3).for_each(|id| world.crash(id, Loss::Process));
+    for id in 0..restored {
+        world.machines[id].restore_copy(false, &mut world.random);
+        world.forget_synced(id);
+    }
+    for id in 0..3 {
+        world.start(id);
+        world.run_until(world.now + SECOND * (seed % 3) as u32, |_| false);
+    }
+    world
+}
+
+fn are_all_ready(world: &World) -> bool {
+    world.machines.iter().all(|machine| machine.is_ready())
+}
+
+#[test]
+fn a_quorum_of_old_copies_waits_for_an_operator() {
+    for seed in 0..6 {
+        let mut world = with_copies_put_back(seed, 2);
+        assert!(!world.run_until(world.now + 30 * SECOND, are_all_ready), "seed {seed}");
+        assert!(world.problems_at(2).iter().any(|problem| problem.kind == "loss"), "seed {seed}");
+        world.command(0, Event::AcceptLoss);
+        assert!(world.run_until(world.now + PATIENCE, are_all_ready), "seed {seed}");
+    }
+}
+
+#[test]
+fn old_copies_of_all_directories_are_a_deliberate_rollback() {
+    for seed in 0..30 {
+        let mut world = with_copies_put_back(seed, 3);
+        assert!(world.run_until(world.now + PATIENCE, are_all_ready), "seed {seed}");
+    }
+}
+
 #[test]
 fn a_copy_waits_for_the_nodes_in_its_join() {
     let mut world = grown(1);

@@ -72,19 +72,21 @@ impl Rebuild {
     /// data centre.
     ///
     /// Directories that were all restored from copies are no such loss: an operator went back to the copies
-    /// on purpose.
+    /// on purpose. Some of them may have finished their rebuild before they were read.
     fn lacking_quorum(&self, row: &[NodeId], view: &ClusterView) -> Option<Vec<NodeId>> {
         let lacks_data = |node: &NodeId| match self.sources.get(node).filter(|source| source.done) {
             Some(source) => source.was_rebuilding,
             None => *node == view.me || !view.members.contains_key(node),
         };
         let was_destroyed = |node: &NodeId| view.members.get(node).is_none_or(|member| member.empty);
+        let have_all_gone_back = row.iter().all(|node| *node == view.me || self.rebuilding.contains(node));
         let local: Vec<NodeId> =
             row.iter().copied().filter(|node| view.dc_of(*node) == view.my_dc()).collect();
         let groups = [Some(row), Some(&local[..]).filter(|local| local.len() > 1)];
         groups.into_iter().flatten().filter(|group| group.contains(&view.me)).find_map(|group| {
             let lacking: Vec<NodeId> = group.iter().copied().filter(lacks_data).collect();
-            (lacking.len() >= majority(group.len()) && lacking.iter().any(was_destroyed)).then_some(lacking)
+            let is_deliberate = have_all_gone_back && !lacking.iter().any(was_destroyed);
+            (lacking.len() >= majority(group.len()) && !is_deliberate).then_some(lacking)
         })
     }
 }

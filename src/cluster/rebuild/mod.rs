@@ -12,7 +12,7 @@
 //! other. So a partition is also done when all its other replicas were read, because there is no more data.
 //!
 //! A rebuild does not end by itself if acknowledged writes may be gone. That is so if a quorum of a
-//! partition's replicas lacks data, and one of them is lost or started with an empty directory. The store
+//! partition's replicas lacks data, unless all its replicas were restored from copies. The store
 //! then answers no reads until an operator [accepts](Rebuild::accept) the loss.
 //!
 //! If a record of this store itself is damaged, the rebuild skips it. Reads of that key are refused until the
@@ -156,6 +156,9 @@ pub(crate) struct Rebuild {
     /// Since when it has waited only for members that cannot be reached.
     absent_since: Option<Duration>,
     damage: Damage,
+    /// The members whose gossip has said during this rebuild that they lack data. A page does not tell: a
+    /// whole store also calls itself not ready while it verifies its identity.
+    rebuilding: BTreeSet<NodeId>,
     /// The lowest [`Page::lone`](crate::store::Page::lone) so far.
     lone: Option<u64>,
 }
@@ -279,6 +282,8 @@ impl Rebuild {
         out: &mut Outbox<'_>,
     ) {
         self.tick_rereading(view, out.now.monotonic);
+        let lacks_data = |node: &NodeId| view.is_in_step(*node) && !view.is_readable(*node);
+        self.rebuilding.extend(view.others().filter(lacks_data));
         // All others copy from a member that leaves, so they share one floor.
         let is_drain = self.sources.keys().any(|node| view.is_copied_from(*node));
         let copies = if is_drain { view.others().count() as u32 } else { 1 };
