@@ -88,10 +88,16 @@ pub(crate) enum StateUpdate {
     Joined { you: NodeId, generation: u64 },
 }
 
+/// The pause after the store has refused a state.
+const STORE_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
 /// A change whose new state is being stored.
 #[derive(Debug)]
 struct PendingChange {
     ticket: Ticket,
+    /// What the store was asked to do, and when to ask again if it took no writes.
+    operation: StoreOperation,
+    retry_at: Option<Duration>,
     change: StateChange,
     /// The state after the change.
     state: ClusterState,
@@ -334,6 +340,11 @@ impl Formation {
     ) {
         let me = mine.id;
         self.had_lost_vote = known.vote == Vote::Lost;
+        if let Some(pending) = &mut self.pending
+            && pending.retry_at.take_if(|at| out.now.monotonic >= *at).is_some()
+        {
+            pending.ticket = out.store(Component::Formation, pending.operation.clone());
+        }
         if self.is_sealed() && self.pending.is_none() && !self.accepted_by.contains(&me) {
             // This node counts as having stored its state: a state is used only once it is durable, even one
             // loaded after a restart.
@@ -453,9 +464,10 @@ impl Formation {
         let me = self.assigned.map_or(mine.id, |(node, _)| node);
         let (keyspaces, gained) = (next.keyspaces.clone(), next.gained_since(self.state.as_ref(), me));
         let operation = StoreOperation::KeepClusterState { bytes, keyspaces, gained };
-        let ticket = out.store(Component::Formation, operation);
+        let ticket = out.store(Component::Formation, operation.clone());
         let losses = self.leadership.losses;
-        self.pending = Some(PendingChange { ticket, change, state: next, promise, losses });
+        self.pending =
+            Some(PendingChange { ticket, operation, retry_at: None, change, state: next, promise, losses });
     }
 
     /// The keyspaces of the next state that a majority may not have stored. `promise` is stored with it.
@@ -517,18 +529,16 @@ impl Formation {
         outcome: StoreOutcome,
         out: &mut Outbox<'_>,
     ) -> Option<StateUpdate> {
-        let pending = self.pending.take_if(|pending| pending.ticket == ticket)?;
+        let pending = self.pending.as_mut().filter(|pending| pending.ticket == ticket)?;
+        if matches!(outcome, StoreOutcome::Failed(StoreFailure::ReadOnly(_))) {
+            // A full disk may get room. Until then it is like a slow one, and the node still answers reads.
+            pending.retry_at = Some(out.now.monotonic + STORE_AGAIN_AFTER);
+            return None;
+        }
         let me = out.sender.me;
-        let PendingChange { change, state, promise, losses, .. } = pending;
+        let PendingChange { change, state, promise, losses, .. } = self.pending.take()?;
         if let StoreOutcome::Failed(failure) = outcome {
-            let advice = if matches!(failure, StoreFailure::ReadOnly(_)) {
-                "; make room, and start the node again"
-            } else {
-                ""
-            };
-            out.notice(Notice::Fatal(format!(
-                "the state of the cluster cannot be stored: {failure}{advice}"
-            )));
+            out.notice(Notice::Fatal(format!("the state of the cluster cannot be stored: {failure}")));
             return None;
         }
         if matches!(change, StateChange::Found) {
