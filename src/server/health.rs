@@ -12,7 +12,8 @@ use crate::machine::{FileSystem, file_system};
 use crate::server::{Server, why_no_writes};
 use esker::stats::BackupStats;
 use esker_cluster::request::Level;
-use esker_cluster::{Node, NodeId, NodeStatus, Problem, Severity};
+use esker_cluster::{Address, MemberStatus, Node, NodeId, NodeStatus, Problem, Remedy, Severity};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
@@ -89,6 +90,7 @@ impl Health {
         let mine = announcement(server, &problems);
         problems
             .extend(of_cluster.into_iter().chain(differing_keyspaces(server)).chain(plain_keyspaces(server)));
+        add_refusals(&mut problems, server.node.refusals(), &node);
         for (member, theirs) in announced {
             problems.extend(problems_of(member, theirs, mine));
         }
@@ -126,11 +128,29 @@ pub(crate) fn severity_name(severity: Severity) -> &'static str {
     }
 }
 
+/// Puts the failed handshakes first among the `problems`. The node takes such members for down, but they
+/// run and have their data. So the advice to wipe or forget them is withdrawn.
+fn add_refusals(problems: &mut Vec<Problem>, refusals: BTreeMap<Address, String>, node: &NodeStatus) {
+    let is_refused = |member: &&MemberStatus| refusals.contains_key(member.peer_address.as_str());
+    let refused: Vec<NodeId> = node.members.iter().filter(is_refused).map(|member| member.id).collect();
+    for problem in problems.iter_mut() {
+        if let Some(Remedy::StartOrForget { nodes, .. }) = &problem.remedy
+            && nodes.iter().any(|node| refused.contains(node))
+        {
+            let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+            problem.text =
+                format!("{} cannot be reached: first mend the failed handshakes", names.join(" and "));
+            problem.remedy = None;
+        }
+    }
+    let is_cut_off = !refused.is_empty() && refused.len() + 1 == node.members.len();
+    let severity = if is_cut_off { Severity::NotReady } else { Severity::Warning };
+    problems.splice(..0, refusals.into_values().map(|text| Problem::new("peer_refused", severity, text)));
+}
+
 /// The problems of this server that its node does not know.
 fn own_problems(server: &Server) -> Vec<Problem> {
     let mut problems: Vec<Problem> = server.node.tls().map_or_else(Vec::new, |tls| tls.problems());
-    let refusals = server.node.refusals().into_iter();
-    problems.extend(refusals.map(|text| Problem::new("peer_refused", Severity::Warning, text)));
     let restore = unfinished_restore(&server.db);
     problems.extend(restore.map(|text| Problem::new("restore_unfinished", Severity::NotReady, text)));
     let stats = server.db.stats();

@@ -224,7 +224,8 @@ impl Cluster {
 
     /// Says that this node does not know the time, unless the reason is that most members are down.
     pub(super) fn unknown_time_text(&self) -> Option<String> {
-        let up = self.view.members.keys().filter(|node| !self.peers.is_down(**node)).count();
+        let is_up = |node: &&NodeId| self.has_heard(**node) && !self.peers.is_down(**node);
+        let up = self.view.members.keys().filter(is_up).count();
         let text = "this node does not know the time, because the clocks that it can read differ. It refuses \
                     to set expiries, and values may outlive theirs. Set the clocks, and start members that \
                     are down";

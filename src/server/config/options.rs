@@ -384,14 +384,14 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         name: "cluster-secret",
         kind: "text",
         what: "What nodes without certificates prove to each other. Without it, they use `password`.",
-        set: |c, v| value::filled(v.text()?).map(|text| c.cluster_secret = Some(text.to_owned())),
+        set: |c, v| value::filled(v.text()?.trim()).map(|text| c.cluster_secret = Some(text.to_owned())),
         show: |c| c.cluster_secret.clone().unwrap_or_default(),
     },
     OptionInfo {
         name: "old-cluster-secret",
         kind: "text",
         what: "A second secret, for the nodes that lack the new one while it changes.",
-        set: |c, v| value::filled(v.text()?).map(|text| c.old_cluster_secret = Some(text.to_owned())),
+        set: |c, v| value::filled(v.text()?.trim()).map(|text| c.old_cluster_secret = Some(text.to_owned())),
         show: |c| c.old_cluster_secret.clone().unwrap_or_default(),
     },
     OptionInfo {

@@ -188,11 +188,12 @@ fn user(table: &toml::Table) -> Result<UserConfig, String> {
 }
 
 /// Whether an unknown variable was probably meant as an option. Kubernetes sets variables of its own for a
-/// service called `esker`, such as `ESKER_SERVICE_HOST` and `ESKER_PORT_6379_TCP`.
+/// service called `esker`, such as `ESKER_SERVICE_HOST` and `ESKER_PORT_6379_TCP`. `ESKER_USER` is for
+/// `esker cluster`.
 fn is_meant_for_us(name: &str, text: &str) -> bool {
     name.strip_prefix("ESKER_").is_some_and(|rest| {
         let is_of_service = rest.starts_with("SERVICE_") || rest.starts_with("PORT_");
-        !(is_of_service || rest == "PORT" && text.contains("://"))
+        !(is_of_service || rest == "USER" || rest == "PORT" && text.contains("://"))
     })
 }
 
@@ -361,6 +362,7 @@ mod tests {
             ("ESKER_PORT", "tcp://10.0.0.1:6379"),
             ("ESKER_SERVICE_HOST", "10.0.0.1"),
             ("ESKER_PORT_6379_TCP_ADDR", "10.0.0.1"),
+            ("ESKER_USER", "ada:secret"),
             ("EDITOR", "vi"),
         ];
         let unknown = with("password = 'p'", &environment, &[]).unwrap().unknown_variables;

@@ -346,8 +346,8 @@ impl NodeHandle {
     }
 
     /// Says for each node with which the last handshake failed why it did.
-    pub(crate) fn refusals(&self) -> Vec<String> {
-        self.shared.refusals().values().cloned().collect()
+    pub(crate) fn refusals(&self) -> BTreeMap<Address, String> {
+        self.shared.refusals().clone()
     }
 
     /// Sends a batch of events to all other members. It is dropped if too many are waiting.

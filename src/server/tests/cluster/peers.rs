@@ -98,6 +98,24 @@ fn the_secret_changes_by_two_rolling_restarts() {
 }
 
 #[test]
+fn a_member_with_another_secret_is_not_ready_and_nobody_advises_wiping_it() {
+    let mut cluster = Cluster::start_with(3, &["--cluster-secret=right"]);
+    cluster.nodes[0]
+        .until("take a write", |node| node.say("SET card 4111").is_ok_and(|said| said.text() == "OK"));
+    cluster.nodes[2].settings.flags = flags(&["--cluster-secret=wrong"]);
+    cluster.restart(2);
+    cluster.nodes[2].until("say why", |node| http(node, "/readyz").1.contains(NO_COMMON_SECRET));
+    for node in &mut cluster.nodes {
+        node.until("miss a member", |node| http(node, "/status").1.contains("mend the failed handshakes"));
+        assert!(!http(node, "/status").1.contains("empty directory"));
+    }
+    // As a file or a tool may give it.
+    cluster.nodes[2].settings.flags = flags(&["--cluster-secret=right\n"]);
+    cluster.restart(2);
+    cluster.heal();
+}
+
+#[test]
 fn a_password_that_changes_in_the_file_is_the_new_secret() {
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("esker.toml");
