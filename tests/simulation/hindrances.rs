@@ -28,8 +28,10 @@ const RELIEVES: &str = "a join relieves a full node";
 
 /// The kinds of problems that report work without progress.
 const STALLS: [&str; 2] = ["change_waits", "stalled"];
-/// When such a problem is due: after half a minute, and the time in which the change gets as far as it can.
-const REPORTED_AFTER: Duration = Duration::from_secs(60);
+/// The time in which a change gets as far as it can, unless a full store takes another record later.
+const GETS_STUCK_AFTER: Duration = Duration::from_secs(25);
+/// When such a problem is due after the last progress: half a minute, and the time for gossip.
+const REPORTED_AFTER: Duration = Duration::from_secs(35);
 
 /// The longest value that the simulated nodes take.
 const VALUE_BYTES: usize = 10_000;
@@ -115,11 +117,15 @@ impl World {
             Hindrance::SlowLinks => {
                 PATIENCE + Duration::from_secs(bytes_of(&planted)) * CROSSINGS / SLOW_RATE
             }
-            _ if must_end => PATIENCE,
-            _ => REPORTED_AFTER,
+            _ => PATIENCE,
         };
         let what = format!("{change:?} of machine {subject} with {hindrance:?} of {hindered:?}");
-        if self.pursue(change, subject, patience) {
+        let has_ended = if must_end {
+            self.pursue(change, subject, patience)
+        } else {
+            self.pursue_until_stuck(change, subject)
+        };
+        if has_ended {
             self.check_quorums(&planted, &what);
             if change == RingChange::Join && hindrance == Hindrance::FullDisks {
                 self.check_relief(&planted, &what);
@@ -267,6 +273,26 @@ impl World {
             self.wait(SECOND);
         }
         self.has_ended(change)
+    }
+
+    /// Like `pursue`, until no store has taken a record for so long that a report is due.
+    fn pursue_until_stuck(&mut self, change: RingChange, subject: MachineId) -> bool {
+        let records = |world: &World| {
+            let processes = world.machines.iter().filter_map(|machine| machine.process.as_ref());
+            let pages =
+                processes.map(|process| process.store.page(KEYSPACE, &[], usize::MAX, usize::MAX, false));
+            let dots = pages.flatten().flat_map(|page| page.records).map(|record| record.set.digest());
+            Vec::from_iter(dots)
+        };
+        let mut has_ended = self.pursue(change, subject, GETS_STUCK_AFTER);
+        while !has_ended {
+            let before = records(self);
+            has_ended = self.pursue(change, subject, REPORTED_AFTER);
+            if records(self) == before {
+                break;
+            }
+        }
+        has_ended
     }
 
     fn has_ended(&self, change: RingChange) -> bool {
