@@ -38,7 +38,8 @@ pub(super) struct HealTask {
     /// Whether the joined result was sent to the damaged replica.
     sent: bool,
     deadline: Duration,
-    /// Until when it waits for replicas that it needs. A long value on a slow link may take as long as a request.
+    /// Until when it waits for replicas that it needs. A long value on a slow link may take as long as a
+    /// request.
     last_deadline: Duration,
 }
 
@@ -119,8 +120,8 @@ impl Task for HealTask {
         self.send(env)
     }
 
-    /// At the deadline the task continues without slow replicas, if it can. If the damaged replica itself does not
-    /// answer, the task ends; the next read that meets the damage starts another one.
+    /// At the deadline the task continues without slow replicas, if it can. If the damaged replica itself
+    /// does not answer, the task ends; the next read that meets the damage starts another one.
     fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.sent { Progress::Done } else { self.send(env) }
     }

@@ -372,8 +372,8 @@ pub enum StoreOperation {
     /// Stores how far the time of writes is ahead of the time of day. The outcome is [`StoreOutcome::Done`],
     /// once it is durable.
     KeepShift(crate::causality::Shift),
-    /// Records that the store has copied all [`LoneWrites`](super::LoneWrites) up to this counter. The outcome
-    /// is [`StoreOutcome::Settled`], once that is durable.
+    /// Records that the store has copied all [`LoneWrites`](super::LoneWrites) up to this counter. The
+    /// outcome is [`StoreOutcome::Settled`], once that is durable.
     Inherit(u64),
     /// Replaces the identity of the store. The outcome is [`StoreOutcome::Done`], once it is durable.
     Adopt(super::Identity),
