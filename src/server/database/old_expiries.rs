@@ -50,7 +50,7 @@ pub(super) fn migrate(db: &Db, data: &Keyspace) -> esker::Result<()> {
                     data.flush()?;
                 }
             }
-            Some(value) => _ = batch.keyspace(&data).put_expiring(&key, value, time_of(at))?,
+            Some(value) => batch.keyspace(&data).put_expiring(&key, value, time_of(at))?,
             None => {}
         }
         batch.keyspace(&old).delete(&key)?;

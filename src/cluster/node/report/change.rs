@@ -29,7 +29,9 @@ pub(super) fn awaited(seen: &NodeView<'_>) -> Option<(NodeId, &'static str)> {
         Some(state) if state.has_running_change() => !spared(state).contains(&node),
         _ => view.retires && node != view.me,
     };
-    let reasons: [(&str, &dyn Fn(NodeId) -> bool); 6] = [
+    let cannot_store = seen.cluster.formation.is_storing() && !view.is_writable(view.me);
+    let reasons: [(&str, &dyn Fn(NodeId) -> bool); 7] = [
+        ("cannot store the next state of the cluster", &|node| node == view.me && cannot_store),
         ("is down or cannot be reached", &|node| !view.is_reachable(node)),
         ("does not know the state of the cluster yet", &|node| node != view.me && !view.is_in_step(node)),
         ("has not got all its data yet", &|node| !view.is_readable(node) && view.joining != Some(node)),

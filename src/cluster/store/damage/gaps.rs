@@ -139,7 +139,7 @@ fn count_records(heads: &Keyspace, leaf: u16) -> esker::Result<usize> {
 fn has_unreadable_record(heads: &Keyspace, snapshot: &Snapshot, leaf: u16) -> bool {
     let leaf = u32::from(leaf);
     let mut records = heads
-        .with(ReadOptions::new().snapshot(&snapshot).skip_damaged(true))
+        .with(ReadOptions::new().snapshot(snapshot).skip_damaged(true))
         .range(keys_of(&(leaf..leaf + 1)));
     records.any(|record| record.and_then(|(storage_key, _)| heads.with(uncached()).get(storage_key)).is_err())
 }

@@ -67,7 +67,7 @@ pub(crate) fn each_record_noting(
         // Other tables may have newer records in the damaged range, and those can be read.
         let (mut looked_up, mut next) = (0, None);
         for entry in
-            heads.with(ReadOptions::new().snapshot(&snapshot).skip_damaged(true)).range(from.clone()..)
+            heads.with(ReadOptions::new().snapshot(snapshot).skip_damaged(true)).range(from.clone()..)
         {
             let Ok((storage_key, _)) = entry else {
                 next = readable_after(heads, snapshot, &from);
