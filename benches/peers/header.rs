@@ -40,7 +40,7 @@ impl Header {
         Header {
             machine: Machine::here(dir),
             versions: peers.iter().filter_map(version).collect(),
-            date: crate::date::now(),
+            date: format!("{:.0}", jiff::Timestamp::now()),
             settings,
         }
     }

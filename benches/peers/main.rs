@@ -42,7 +42,6 @@ mod child;
 mod command;
 mod confinement;
 mod data;
-mod date;
 mod device;
 #[cfg(test)]
 mod example;

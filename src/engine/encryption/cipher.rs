@@ -57,10 +57,10 @@ impl std::fmt::Debug for Cipher {
 #[cfg(feature = "encryption")]
 mod implementation {
     use super::{CHECK_LEN, Check, Nonce, Secret, TAG_LEN};
-    use crate::encryption::secret::wipe;
     use ring::rand::{SecureRandom, SystemRandom};
     use ring::{aead, hkdf};
     use std::io;
+    use zeroize::Zeroize;
 
     const KEY_LEN: usize = 32;
 
@@ -106,7 +106,7 @@ mod implementation {
             let key =
                 aead::UnboundKey::new(&aead::AES_256_GCM, &derived[..KEY_LEN]).expect("the key has 32 bytes");
             let check = std::array::from_fn(|at| derived[KEY_LEN + at]);
-            wipe(&mut derived);
+            derived.zeroize();
             Cipher { key: Box::new(aead::LessSafeKey::new(key)), check }
         }
 

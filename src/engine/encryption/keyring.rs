@@ -2,9 +2,10 @@
 
 use super::cipher::{Cipher, random};
 use super::master::MasterKey;
-use super::secret::{SECRET_LEN, Secret, Wiped};
+use super::secret::{self, SECRET_LEN, Secret};
 use std::collections::BTreeMap;
 use std::io;
+use zeroize::Zeroizing;
 
 /// Numbers the data keys of a store. The highest one encrypts new files.
 pub(crate) type KeyId = u32;
@@ -39,7 +40,7 @@ impl Keyring {
     /// The first keyring of a store, which may already have files that are not encrypted.
     pub(crate) fn first(master: MasterKey, has_plain_files: bool) -> io::Result<Keyring> {
         let plain = has_plain_files.then_some((PLAIN, Secret::default()));
-        let secrets = plain.into_iter().chain([(PLAIN + 1, Secret::new(random()?))]).collect();
+        let secrets = plain.into_iter().chain([(PLAIN + 1, secret::new(random()?))]).collect();
         Ok(Keyring { is_first: true, ..Keyring::wrap(master, secrets)? })
     }
 
@@ -49,13 +50,13 @@ impl Keyring {
     }
 
     fn wrap(master: MasterKey, secrets: BTreeMap<KeyId, Secret>) -> io::Result<Keyring> {
-        let key = Secret::new(random()?);
+        let key = secret::new(random()?);
         let list_key = master.first.wrap_key(&key)?;
         // A wrapper that cannot undo its work would lose the whole store, and only at the next opening.
-        if master.first.unwrap_key(&list_key)? != *key {
+        if master.first.unwrap_key(&list_key)? != **key {
             return Err(io::Error::other("the key wrapper does not give back what it has wrapped"));
         }
-        let mut list = Wiped::new(Vec::with_capacity(secrets.len() * ENTRY_LEN));
+        let mut list = Zeroizing::new(Vec::with_capacity(secrets.len() * ENTRY_LEN));
         for (id, secret) in &secrets {
             list.extend_from_slice(&id.to_le_bytes());
             list.extend_from_slice(&secret[..]);
@@ -80,12 +81,12 @@ impl Keyring {
     }
 
     fn unwrap_by_first(master: MasterKey, wrapped: WrappedKeys) -> io::Result<Keyring> {
-        let key = Secret::new(master.first.unwrap_key(&wrapped.list_key)?);
+        let key = secret::new(master.first.unwrap_key(&wrapped.list_key)?);
         let list = Cipher::derive(&key, LIST_CONTEXT).decrypt_only(&wrapped.list);
-        let list = Wiped::new(list.unwrap_or_default());
+        let list = Zeroizing::new(list.unwrap_or_default());
         let entry = |bytes: &[u8]| {
             let (id, secret) = bytes.split_first_chunk()?;
-            Some((KeyId::from_le_bytes(*id), Secret::copy_of(secret)?))
+            Some((KeyId::from_le_bytes(*id), secret::copy_of(secret)?))
         };
         let secrets: Option<BTreeMap<_, _>> = list.chunks(ENTRY_LEN).map(entry).collect();
         match secrets.filter(|secrets| secrets.keys().any(|&id| id != PLAIN)) {
@@ -127,7 +128,7 @@ impl Keyring {
             .checked_add(1)
             .ok_or_else(|| io::Error::other("the store has used all numbers for keys"))?;
         let mut secrets = self.secrets.clone();
-        secrets.insert(id, Secret::new(random()?));
+        secrets.insert(id, secret::new(random()?));
         Keyring::wrap(master, secrets)
     }
 

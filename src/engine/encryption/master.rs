@@ -62,9 +62,10 @@ impl fmt::Debug for MasterKey {
 mod making {
     use super::{KeyWrapper, MasterKey};
     use crate::encryption::cipher::{Cipher, SALT_LEN, random};
-    use crate::encryption::secret::{SECRET_LEN, Secret, Wiped};
+    use crate::encryption::secret::{self, SECRET_LEN, Secret};
     use std::io;
     use std::sync::Arc;
+    use zeroize::Zeroizing;
 
     impl MasterKey {
         /// A key that the program keeps itself.
@@ -79,7 +80,7 @@ mod making {
 
     impl From<[u8; 32]> for MasterKey {
         fn from(bytes: [u8; 32]) -> MasterKey {
-            MasterKey::from_secret(Secret::new(bytes))
+            MasterKey::from_secret(secret::new(bytes))
         }
     }
 
@@ -102,7 +103,7 @@ mod making {
                 .split_first_chunk()
                 .and_then(|(salt, encrypted)| self.cipher(salt).decrypt_only(encrypted));
             opened
-                .and_then(|bytes| Wiped::new(bytes).as_slice().try_into().ok())
+                .and_then(|bytes| Zeroizing::new(bytes).as_slice().try_into().ok())
                 .ok_or_else(|| io::Error::other("it was encrypted with another one"))
         }
     }

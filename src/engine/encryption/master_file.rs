@@ -2,10 +2,11 @@
 
 use super::hex;
 use super::master::MasterKey;
-use super::secret::{SECRET_LEN, Secret, Wiped};
+use super::secret::{self, SECRET_LEN, Secret};
 use crate::error::{Error, Result};
 use std::io::{self, Read};
 use std::path::Path;
+use zeroize::Zeroizing;
 
 /// No more of a file is read.
 const MAX_FILE_LEN: usize = 1025;
@@ -36,7 +37,7 @@ impl MasterKey {
         let refused = |why| Error::invalid("key file", described(why));
         // That is half of a key in hexadecimal, or a password. No release has made a store with one.
         let is_text = bytes.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
-        let secret = match Secret::copy_of(&bytes) {
+        let secret = match secret::copy_of(&bytes) {
             Some(_) if is_text => return Err(refused("holds 32 bytes of text, which is too weak a key")),
             Some(raw) => raw,
             None => from_digits(&bytes).ok_or_else(|| refused("holds no key"))?,
@@ -48,9 +49,9 @@ impl MasterKey {
     }
 }
 
-fn read(path: &Path) -> io::Result<Wiped<Vec<u8>>> {
+fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     // With room to spare, the vector never moves.
-    let mut bytes = Wiped::new(Vec::with_capacity(2 * MAX_FILE_LEN));
+    let mut bytes = Zeroizing::new(Vec::with_capacity(2 * MAX_FILE_LEN));
     std::fs::File::open(path)?.take(MAX_FILE_LEN as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
@@ -70,7 +71,7 @@ fn is_weak(key: &[u8]) -> bool {
 fn from_digits(bytes: &[u8]) -> Option<Secret> {
     let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
     let unmarked = marks.iter().find_map(|mark| bytes.strip_prefix(*mark)).unwrap_or(bytes);
-    let mut text = Wiped::new(Vec::<u8>::with_capacity(unmarked.len()));
+    let mut text = Zeroizing::new(Vec::<u8>::with_capacity(unmarked.len()));
     // In UTF-16, each digit has a zero beside it.
     text.extend(unmarked.iter().filter(|byte| **byte != 0 && !byte.is_ascii_whitespace()));
     let digits = text.strip_prefix(b"0x").or(text.strip_prefix(b"0X")).unwrap_or(&text);

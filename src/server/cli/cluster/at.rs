@@ -74,14 +74,7 @@ impl At {
 
 /// Percent-encodes a text for a URL.
 pub(super) fn encoded(text: &str) -> String {
-    let encode = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02x}")
-        }
-    };
-    text.bytes().map(encode).collect()
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
 /// Extracts scheme, host and port from an address that may have been copied from a browser or a log.
