@@ -24,6 +24,17 @@ lint_workspace() {
     cargo clippy --workspace --all-targets --features esker/tracing,esker-server/s3 --quiet -- -D warnings
 }
 
+# These crates are workspaces of their own.
+lint_other_crates() {
+    local options=(--quiet --locked --target-dir "$CARGO_TARGET_DIR/lint/clippy") folder
+    for folder in fuzz src/server/proto/generate tests/clients/rust; do
+        # Nothing is linked, so any path will do. Without one, libFuzzer would be compiled.
+        CUSTOM_LIBFUZZER_PATH=$PWD/libfuzzer.a CARGO_INCREMENTAL=0 \
+            cargo clippy "${options[@]}" --manifest-path "$folder/Cargo.toml" --all-features -- -D warnings
+    done
+    tests/rocksdb/random/run lint
+}
+
 # from_debian COMMAND PACKAGE...: installs the packages if the command, or a file of that path, is missing.
 from_debian() {
     if ! command -v "$1" >/dev/null && [ ! -e "$1" ]; then
