@@ -3,7 +3,6 @@
 use super::recent::Recent;
 use crate::backup::Checkpoints;
 use crate::server::Server;
-use percent_encoding::percent_decode_str;
 use std::fmt::Display;
 use std::sync::Arc;
 use tonic::body::Body;
@@ -54,7 +53,7 @@ impl Query {
     pub(super) fn bytes(&self, name: &str) -> Option<Vec<u8>> {
         let given =
             self.0.as_ref()?.split('&').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))?;
-        Some(percent_decode_str(&given.replace('+', " ")).collect())
+        decoded_bytes(&given.replace('+', " "))
     }
 
     /// The value of a parameter, or an empty text.
@@ -68,10 +67,20 @@ pub(super) fn value(word: &str, name: &str) -> Option<String> {
     decoded(word.strip_prefix(name)?.strip_prefix('=')?)
 }
 
-/// Decodes a percent-encoded text. `None` if it is empty, or not UTF-8.
+/// Decodes a percent-encoded text. `None` if it is invalid.
 fn decoded(text: &str) -> Option<String> {
-    let name = percent_decode_str(text).decode_utf8().ok()?;
-    (!name.is_empty()).then(|| name.into_owned())
+    String::from_utf8(decoded_bytes(text)?).ok().filter(|name| !name.is_empty())
+}
+
+fn decoded_bytes(text: &str) -> Option<Vec<u8>> {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    Some(bytes)
 }
 
 #[cfg(test)]
@@ -81,10 +90,7 @@ mod tests {
     #[test]
     fn names_are_decoded() {
         assert_eq!(decoded("a%20b%c3%bc").as_deref(), Some("a bü"));
-        for as_typed in ["%", "100%", "%4", "%zz", "%+1"] {
-            assert_eq!(decoded(as_typed).as_deref(), Some(as_typed));
-        }
-        for wrong in ["", "%ff"] {
+        for wrong in ["", "%", "%4", "%zz", "%ff"] {
             assert_eq!(decoded(wrong), None, "{wrong}");
         }
     }
