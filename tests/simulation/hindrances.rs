@@ -18,6 +18,7 @@ use esker_cluster::causality::{ConflictMode, Context, SiblingSet};
 use esker_cluster::ring::Token;
 use esker_cluster::store::{Change, Copy, MAX_USER_KEY_LEN, StoreConfig, StoreOperation, StoreOutcome};
 use esker_cluster::{ClusterState, Event};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const ENDS: &str = "every change ends";
@@ -445,6 +446,7 @@ impl World {
         if hindrance != Hindrance::FullDisks || self.plan.is_linearizable() {
             return planted;
         }
+        let mut fallbacks = BTreeSet::new();
         for number in 0..12 {
             let key = Slice::from(format!("hinted/{number}").into_bytes());
             let replicas = self.replicas_of(&key);
@@ -455,7 +457,13 @@ impl World {
             if target != subject || self.plan.hindered.is_some_and(|one| one.change != RingChange::Replace) {
                 let copy = Copy::For(self.known_at(target).unwrap().0);
                 planted.push(Planted { set: self.write_sibling(fallback, &key, copy), key });
+                fallbacks.insert(fallback);
             }
+        }
+        // These writes went past the nodes, which count the hints in their stores at a start.
+        for fallback in fallbacks {
+            self.crash(fallback, Loss::Process);
+            self.start(fallback);
         }
         planted
     }
