@@ -44,7 +44,8 @@ fn all_nodes_come_back_however_their_starts_are_spread() {
             world.machines[id].start(world.now, &world.plan, join, &mut world.random).unwrap();
             world.schedule_tick(id);
         }
-        assert!(world.run_until(world.now + READY_WITHIN, is_at_home), "seed {seed}");
+        let is_back = world.run_until(world.now + READY_WITHIN, is_at_home);
+        assert!(is_back, "seed {seed}: {:?}", Vec::from_iter((0..members).map(|id| world.problems_at(id))));
         assert_eq!(world.history.seen, [], "seed {seed}");
     }
 }

@@ -282,7 +282,7 @@ impl Rebuild {
         out: &mut Outbox<'_>,
     ) {
         self.tick_rereading(view, out.now.monotonic);
-        let lacks_data = |node: &NodeId| view.is_in_step(*node) && !view.is_readable(*node);
+        let lacks_data = |node: &NodeId| view.members.get(node).is_some_and(|member| !member.ready);
         self.rebuilding.extend(view.others().filter(lacks_data));
         // All others copy from a member that leaves, so they share one floor.
         let is_drain = self.sources.keys().any(|node| view.is_copied_from(*node));
