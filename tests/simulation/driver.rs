@@ -281,7 +281,11 @@ impl World {
                 if subject.own
                     && let Some(synced) = self.synced.get(&(machine, key))
                 {
-                    let shown = before.as_ref().map_or(&known.clock, |before| &before.clock);
+                    let mut shown = before.as_ref().map_or(&known.clock, |before| &before.clock).clone();
+                    // A store withdraws its watermark when it finds damage, which may be long after the fault.
+                    if shown.watermark() == 0 && !self.machines[machine].damaged_tables.is_empty() {
+                        shown.raise_watermark(synced.watermark());
+                    }
                     if !shown.covers_all(synced) {
                         let what = format!(
                             "machine {machine} had {synced:?} of key {key} synced, and its store shows {shown:?}"

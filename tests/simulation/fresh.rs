@@ -132,3 +132,15 @@ fn a_node_that_cannot_open_after_the_faults_is_rebuilt() {
 fn a_rebuild_does_not_wait_for_a_keyspace_that_was_never_decided() {
     crate::all_pass_from(3_381_138_972, any_plan, 1, |_| true);
 }
+
+/// A member hands a request to a node that runs on a copy from before the cluster grew.
+#[test]
+fn an_old_copy_answers_no_request_of_a_member() {
+    crate::all_pass_from(1_799_428_756_086, any_plan, 1, |_| true);
+}
+
+/// A store finds its damaged table after it has synced records under its watermark.
+#[test]
+fn a_store_that_finds_damage_late_keeps_its_synced_writes() {
+    crate::all_pass_from(1_799_428_756_386, any_plan, 1, |_| true);
+}

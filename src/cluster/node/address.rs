@@ -69,6 +69,12 @@ pub(super) fn is_fenced(cluster: &Cluster, from: NodeId, at: &Address) -> bool {
     (!is_member || cluster.absence.is_behind(from, &cluster.view)) && protected!(cluster.config, Fencing)
 }
 
+/// Whether this node's state has the node `from` neither as a member nor as one that has left. That state may
+/// be an old copy in which this node is the only replica, so it must not answer for the sender's cluster.
+pub(super) fn is_unknown_sender(cluster: &Cluster, from: NodeId) -> bool {
+    cluster.state().is_some_and(|state| state.member(from).is_none() && !state.former.left.contains(&from))
+}
+
 /// A message for the operator if the cluster has another address for this node.
 pub(super) fn mismatch_reason(cluster: &Cluster) -> Option<String> {
     let state = cluster.state().filter(|_| cluster.view.address_mismatch)?;

@@ -2,7 +2,7 @@
 //! handled here.
 
 use super::Node;
-use super::address::{is_fenced, on_moved_member};
+use super::address::{is_fenced, is_unknown_sender, on_moved_member};
 use super::cluster::Cluster;
 use super::old_copies::Screened;
 use super::report::join_delay_text;
@@ -109,6 +109,8 @@ impl Node {
                 if is_new && self.departure.stops {
                     // Nothing was done, so another replica can take the write.
                     requester.answer(Response::not_ready("the node is being stopped: ask another one"), out);
+                } else if is_new && is_unknown_sender(cluster, from) {
+                    requester.answer(Response::not_ready("a replica does not know this node yet"), out);
                 } else if is_new {
                     self.queue.request(requester, *request, cluster, data, out);
                 }
