@@ -28,7 +28,6 @@
 //! | [`mod@rerun`] | the child processes of these two |
 //! | [`header`] | time, settings and versions |
 //! | [`machine`] | the machine |
-//! | [`date`] | the time in UTC |
 //! | [`measured`] | the measurements |
 //! | [`lines`] | headers and measurements as JSON |
 //! | [`cells`] | groups for tables and plots, and medians |
