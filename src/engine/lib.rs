@@ -77,7 +77,8 @@ pub use transaction::{Isolation, Transaction, TransactionOptions};
 pub use typed::keyspace::Typed;
 pub use write::{Commit, WriteOptions};
 
-/// The environment of a store: its files, its clock and its threads. Implement [`Env`](env::Env) to replace them.
+/// The environment of a store: its files, its clock and its threads. Implement [`Env`](env::Env) to replace
+/// them.
 pub mod env {
     pub use crate::fs::{Background, DirLock, Env, LocalEnv, LockMode, LockState, TableQuota, WritableFile};
 }

@@ -282,7 +282,7 @@ impl World {
                     && let Some(synced) = self.synced.get(&(machine, key))
                 {
                     let mut shown = before.as_ref().map_or(&known.clock, |before| &before.clock).clone();
-                    // A store withdraws its watermark when it finds damage, which may be long after the fault.
+                    // A store withdraws its watermark when it finds damage, maybe long after the fault.
                     if shown.watermark() == 0 && !self.machines[machine].damaged_tables.is_empty() {
                         shown.raise_watermark(synced.watermark());
                     }
