@@ -157,7 +157,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/cluster/node",
         "forwarded journals peers < absence other_states < cluster < address copying departure forget identity < \
-         data stored strangers < stalls < queue report ring_change < old_copies < messages operator",
+         data stored strangers < stalls time_probes < queue report ring_change < old_copies < messages operator",
     ),
     ("src/cluster/anti_entropy", "exchange given_up inquiries transfers verification < comparison"),
     (

@@ -100,6 +100,11 @@ impl World {
 
     /// Takes a lease through `machine`, as a server would, and looks at the latest one there.
     pub(crate) fn use_leases(&mut self, machine: MachineId) {
+        self.use_leases_at(machine, Level::Quorum);
+    }
+
+    /// The same with a lease that is taken at `level`. A quorum may miss it until all replicas have it.
+    fn use_leases_at(&mut self, machine: MachineId, level: Level) {
         if self.plan.only_wrong_clock.is_none() || !self.machines[machine].is_ready() {
             return;
         }
@@ -110,22 +115,28 @@ impl World {
             let change = Change::Put { value: "mine".into(), expires_at };
             let operation = Operation::Write { key: key.clone(), change, context: None };
             let lease = Lease { key, end: self.now + lasting, machine };
-            self.ask_about_lease(machine, operation, Question::Take(lease));
+            self.ask_about_lease(machine, operation, level, Question::Take(lease));
         }
         if let Some(lease) = self.leases.latest.clone() {
             let operation = Operation::Get { key: lease.key.clone(), context: None };
-            self.ask_about_lease(machine, operation, Question::Look(lease));
+            self.ask_about_lease(machine, operation, Level::Quorum, Question::Look(lease));
         }
     }
 
-    fn ask_about_lease(&mut self, machine: MachineId, operation: Operation, question: Question) {
+    fn ask_about_lease(
+        &mut self,
+        machine: MachineId,
+        operation: Operation,
+        level: Level,
+        question: Question,
+    ) {
         let op = self.clients.extra_op();
         self.trace.note(self.now, || format!("machine {machine} is asked {op} {question:?}"));
         self.leases.open.insert(op, question);
         let request = Request {
             keyspace: KEYSPACE,
             operation,
-            level: Level::Quorum,
+            level,
             sloppy: false,
             durability: Durability::Synced,
             timeout: Duration::from_secs(2),
@@ -198,6 +209,27 @@ fn a_machine_that_wakes_grants_no_lease_that_has_ended() {
             world.network.heal();
         });
     }
+}
+
+#[test]
+fn a_machine_whose_clocks_stood_still_grants_no_lease_alone() {
+    const SLEEP: Duration = Duration::from_secs(20);
+    leases_outlast(|world| {
+        (1..3).for_each(|other| world.network.cut(other, 0));
+        world.sleep_for(0, SLEEP);
+        world.machines[0].ahead_millis = -(SLEEP.as_millis() as i64);
+        world.run_until(world.now + SLEEP, |_| false);
+        world.network.heal();
+        world.leases.latest = None;
+        world.use_leases_at(0, Level::One);
+        world.run_until(world.now + PAUSE, |_| false);
+        assert!(world.leases.latest.is_none(), "the lease had ended before it was granted");
+
+        world.run_until(world.now + SLEEP, |_| false);
+        world.use_leases_at(0, Level::One);
+        world.run_until(world.now + PAUSE, |_| false);
+        assert!(world.leases.latest.is_some(), "the machine knows the time again, and grants no lease");
+    });
 }
 
 #[test]

@@ -14,7 +14,7 @@ mod wall_clocks;
 mod write_time;
 
 pub use time_of_day::TimeOfDay;
-pub(crate) use wall_clocks::Standstill;
+pub(crate) use wall_clocks::{OUTVOTING, Standstill};
 
 use crate::causality::{Periods, Shift};
 use crate::event::Moment;

@@ -28,7 +28,7 @@ use std::time::Duration;
 const TOLERANCE_MILLIS: i64 = 3000;
 
 /// The fewest members among which one clock can be outvoted.
-const OUTVOTING: usize = 3;
+pub(crate) const OUTVOTING: usize = 3;
 
 /// How long a node seeks the time, and how often it asks meanwhile.
 const SEARCH_TIME: Duration = Duration::from_secs(1);

@@ -77,6 +77,16 @@ pub enum Message {
         /// The number of the question.
         probe: u64,
     },
+    /// Asks for the receiver's time.
+    TimeProbe {
+        /// The sender's number for the question.
+        probe: u64,
+    },
+    /// The answer to `TimeProbe`. The time is in its envelope.
+    TimeAnswer {
+        /// The number of the question.
+        probe: u64,
+    },
     /// The sender wants to lead from `epoch` on, and asks the receiver to promise to reject cluster states of
     /// earlier epochs. With epoch 0, the sender only asks for the receiver's state and promise.
     Claim {
@@ -334,6 +344,8 @@ impl Message {
             | Message::Forward { .. }
             | Message::Vote { .. }
             | Message::EarlyPromise(_)
+            | Message::TimeProbe { .. }
+            | Message::TimeAnswer { .. }
             | Message::Page { .. }
             | Message::CopyLeaves { .. }
             | Message::Known { .. }

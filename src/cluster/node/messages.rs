@@ -11,7 +11,7 @@ use super::strangers::send_notice;
 use crate::clocks::Standstill;
 use crate::config::protected;
 use crate::coordinator::Requester;
-use crate::event::{Effect, Moment, Notice};
+use crate::event::{Effect, Moment, Notice, RequestId};
 use crate::formation::Heard;
 use crate::id::{Address, NodeId};
 use crate::membership::{Change, Entry, Gossip, MemberInfo, Note, Status, Target};
@@ -42,7 +42,10 @@ impl Node {
         }
         if matches!(
             message,
-            Message::WriteAnswer { .. } | Message::WriteReport { .. } | Message::ForwardAnswer { .. }
+            Message::WriteAnswer { .. }
+                | Message::WriteReport { .. }
+                | Message::ForwardAnswer { .. }
+                | Message::TimeAnswer { .. }
         ) && let Some(Standstill) = cluster.clocks.walls.on_answer(sent_millis, now.monotonic)
         {
             out.sender.expiring.distrust();
@@ -139,6 +142,8 @@ impl Node {
                 }
                 data.replica.vote(reply_to, question, keyspace, vote, refusal, out);
             }
+            Message::TimeProbe { probe } => out.send(&reply_to, Message::TimeAnswer { probe }),
+            Message::TimeAnswer { probe } => self.queue.on_time_answer(RequestId(probe), cluster, data, out),
             Message::EarlyPromise(_) if is_fenced(cluster, from, &reply_to) => {}
             Message::EarlyPromise(promise) => {
                 data.coordinator.early_promises().receive(from, promise, now.monotonic)

@@ -30,6 +30,7 @@ mod stored;
 mod strangers;
 #[cfg(test)]
 mod tests;
+mod time_probes;
 
 pub use report::{MemberStatus, NodeStatus, Problem, Remedy, Severity};
 

@@ -3,6 +3,7 @@
 
 use super::cluster::Cluster;
 use super::data::Data;
+use super::time_probes::{TimeProbes, needs_probe};
 use crate::causality::Context;
 use crate::clocks::TimeOfDay;
 use crate::config::protected;
@@ -40,16 +41,17 @@ pub(super) struct Queue {
     probe_at: Duration,
     /// The id of the last `SealProbe`.
     probe: u64,
+    time_probes: TimeProbes,
 }
 
 impl Queue {
     pub(super) fn is_empty(&self) -> bool {
-        self.requests.is_empty()
+        self.requests.is_empty() && self.time_probes.len() == 0
     }
 
     /// When the first request times out.
     pub(super) fn next_timer(&self) -> Option<Duration> {
-        self.requests.iter().map(|queued| queued.until).min()
+        self.requests.iter().map(|queued| queued.until).chain(self.time_probes.next_timer()).min()
     }
 
     /// Records that the member `from` knew of no sealed ring when it got `probe`.
@@ -59,7 +61,8 @@ impl Queue {
         }
     }
 
-    pub(super) fn reject_all(self, why: &str, out: &mut Outbox<'_>) {
+    pub(super) fn reject_all(mut self, why: &str, out: &mut Outbox<'_>) {
+        self.time_probes.refuse(Duration::MAX, why, out);
         self.requests.iter().for_each(|queued| queued.requester.answer(Response::not_ready(why), out));
     }
 
@@ -77,6 +80,27 @@ impl Queue {
                 return out.respond(id, Response::not_ready(TimeOfDay::UNKNOWN));
             }
             out.sender.expiring.insert(id);
+            if needs_probe(&request, &cluster.view) {
+                if self.time_probes.len() >= cluster.config.max_requests {
+                    return out.respond(id, Response::Rejected(Rejection::Overloaded));
+                }
+                return self.time_probes.ask(id, request, &cluster.view, out);
+            }
+        }
+        self.request(Requester::Client(id), request, cluster, data, out);
+    }
+
+    /// Begins the write that has waited for the time of another node, unless this node's time was behind.
+    pub(super) fn on_time_answer(
+        &mut self,
+        id: RequestId,
+        cluster: &mut Cluster,
+        data: &mut Data,
+        out: &mut Outbox<'_>,
+    ) {
+        let Some(request) = self.time_probes.on_answer(id, out.now.monotonic) else { return };
+        if cluster.clocks.walls.has_just_stood_still(out.now.monotonic) {
+            return out.respond(id, Response::not_ready(TimeOfDay::UNKNOWN));
         }
         self.request(Requester::Client(id), request, cluster, data, out);
     }
@@ -153,6 +177,7 @@ impl Queue {
     /// Starts the queued requests once a majority has the sealed ring. Until then, rejects requests that have
     /// timed out, and gives reads an empty result if a majority knows of no sealed ring.
     pub(super) fn tick(&mut self, cluster: &Cluster, data: &mut Data, out: &mut Outbox<'_>) {
+        self.time_probes.refuse(out.now.monotonic, TimeOfDay::UNKNOWN, out);
         if self.requests.is_empty() {
             return;
         }

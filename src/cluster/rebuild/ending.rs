@@ -53,6 +53,14 @@ impl Rebuild {
         false
     }
 
+    /// Notes the members that say that they lack data.
+    pub(super) fn note_rebuilding(&mut self, view: &ClusterView) {
+        // A member that is being stopped is not ready either, but it also takes no writes.
+        let lacks_data =
+            |node: &NodeId| view.members.get(node).is_some_and(|member| !member.ready && member.writable);
+        self.rebuilding.extend(view.others().filter(lacks_data));
+    }
+
     fn is_read(&self, node: NodeId) -> bool {
         self.sources.get(&node).is_some_and(|source| source.done)
     }
@@ -125,6 +133,23 @@ mod tests {
             }],
             ..ClusterView::default()
         }
+    }
+
+    #[test]
+    fn a_member_that_is_being_stopped_has_not_gone_back_to_a_copy() {
+        let mut view = view_with_others(true);
+        let mut rebuild = Rebuild::begin(&view);
+        for (node, source) in &mut rebuild.sources {
+            source.done = true;
+            source.was_rebuilding = *node == NodeId(2);
+        }
+        let row = [1, 2, 3].map(NodeId);
+        view.members.get_mut(&NodeId(2)).unwrap().writable = true;
+        rebuild.note_rebuilding(&view);
+        assert_eq!(rebuild.lacking_quorum(&row, &view), Some(vec![NodeId(1), NodeId(2)]));
+        view.members.get_mut(&NodeId(3)).unwrap().writable = true;
+        rebuild.note_rebuilding(&view);
+        assert_eq!(rebuild.lacking_quorum(&row, &view), None);
     }
 
     #[test]

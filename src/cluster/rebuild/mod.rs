@@ -282,8 +282,7 @@ impl Rebuild {
         out: &mut Outbox<'_>,
     ) {
         self.tick_rereading(view, out.now.monotonic);
-        let lacks_data = |node: &NodeId| view.members.get(node).is_some_and(|member| !member.ready);
-        self.rebuilding.extend(view.others().filter(lacks_data));
+        self.note_rebuilding(view);
         // All others copy from a member that leaves, so they share one floor.
         let is_drain = self.sources.keys().any(|node| view.is_copied_from(*node));
         let copies = if is_drain { view.others().count() as u32 } else { 1 };

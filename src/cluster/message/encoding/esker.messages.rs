@@ -16,7 +16,7 @@ pub struct Envelope {
     pub sent_millis: u64,
     #[prost(
         oneof = "envelope::Message",
-        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41"
+        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43"
     )]
     pub message: ::core::option::Option<envelope::Message>,
 }
@@ -97,6 +97,10 @@ pub mod envelope {
         GapList(super::GapListAnswer),
         #[prost(message, tag = "41")]
         Notice(super::Notice),
+        #[prost(message, tag = "42")]
+        TimeProbe(super::Probe),
+        #[prost(message, tag = "43")]
+        TimeAnswer(super::Probe),
     }
 }
 /// A case without content.

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of kinds of messages.
-pub const KINDS: u64 = 35;
+pub const KINDS: u64 = 37;
 
 /// The number of a field that no release will use.
 const UNUSED_NUMBER: u32 = 9999;
@@ -326,6 +326,8 @@ impl Maker {
             31 => Message::Notice { why: self.text() },
             33 => Message::ListGaps { question, keyspace: self.keyspace(), leaves: self.leaves() },
             34 => Message::GapList { question, result: self.outcome(Maker::gap_list) },
+            35 => Message::TimeProbe { probe: self.number() },
+            36 => Message::TimeAnswer { probe: self.number() },
             22 => Message::KeyList { question, result: self.outcome(Maker::key_list) },
             _ => Message::PageAnswer { question, ready: self.yes(), result: self.outcome(Maker::page) },
         }
