@@ -5,6 +5,7 @@ use crate::history::{Loss, MachineId};
 use crate::plan::{Focus, NetworkPlan, Plan};
 use crate::random::Random;
 use crate::schedule::PATIENCE;
+use crate::workload::KEYSPACE;
 use crate::world::{ScheduledEvent, World};
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::request::Level;
@@ -154,7 +155,7 @@ impl World {
             // To put back a quorum of copies is a rollback on purpose, which no node reports. Two may be one,
             // and so is the only one.
             3 if !was_restored && self.machines[machine].copy.is_some() => {
-                self.history.was_warned |= self.plan.replicas == 1;
+                self.history.was_warned |= self.has_one_copy();
                 self.machines[machine].restore_copy(false, &mut self.random);
                 self.lost(machine, Loss::Directory);
                 self.forget_synced(machine);
@@ -168,6 +169,13 @@ impl World {
                 self.recovery.gone.insert(machine);
             }
         }
+    }
+
+    /// Whether the clients' keyspace has one copy of each key by now.
+    fn has_one_copy(&self) -> bool {
+        let mut keyspaces = self.state.iter().flat_map(|state| &state.keyspaces);
+        let current = keyspaces.find(|keyspace| keyspace.id == KEYSPACE).map(|keyspace| keyspace.replicas);
+        self.plan.replicas == 1 || current == Some(1)
     }
 
     /// Cuts a machine off, or kills its process, for longer than a change waits for it.
