@@ -194,6 +194,11 @@ fn cut<'a>(
     for (start, end, seqno) in ranges.into_iter().filter(|(start, end, _)| start < end) {
         sides.extend([(start, true, seqno), (end, false, seqno)]);
     }
+    sweep(sides, readers, join)
+}
+
+/// Does the work of [`cut`]. Each side is a key, whether a range begins there, and its sequence number.
+fn sweep(mut sides: Vec<(&[u8], bool, SeqNo)>, readers: &[SeqNo], join: bool) -> Fragments {
     sides.sort_unstable_by_key(|side| side.0);
     let mut fragments: Vec<Fragment> = Vec::new();
     // The sequence numbers of the ranges that cover the current key, each with the count of ranges that have

@@ -32,6 +32,7 @@ mod record;
 mod retention;
 mod salvage;
 mod scrub;
+mod sorted;
 mod store;
 mod sync;
 mod tables;

@@ -43,7 +43,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine",
-        "entry fork hook job metrics sync < error expiry operator pin < event fs memtable options < encryption < record \
+        "entry fork hook job metrics sorted sync < error expiry operator pin < event fs memtable options < encryption < record \
          workers < key_file manifest wal < batch < context image scrub tables < salvage < value_tables < read < compaction \
          < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
          changes layers maintenance tools transaction < scope < typed",
@@ -114,6 +114,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/salvage", "entries < sorter < candidate"),
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
     ("src/engine/scrub", "bookmark queue < scrubber < paced_file"),
+    ("src/engine/sorted", "flat_map sort"),
     (
         "src/engine/store",
         "store_id < openings < backup_lag descent directory reserve settings surveys unnumbered \

@@ -8,6 +8,7 @@ use crate::entry::Entry;
 use crate::error::{Error, Result, shown};
 use crate::fs::LazyFile;
 use crate::manifest::{FileMeta, KeyspaceRecord, Stamp};
+use crate::sorted::sort_by;
 use crate::store::Core;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{BlockSource, Fragments, Properties, ReadOptions, Run, TableCursor, TableReader};
@@ -245,7 +246,7 @@ impl<'a> TableFiles<'a> {
         let (record, _) = keyspace.state.record_and_options();
         let survey = |(place, path)| TableFile::survey(keyspace.core(), path, place, &record).transpose();
         let mut files = paths.enumerate().filter_map(survey).collect::<Result<Vec<_>>>()?;
-        files.sort_by(|a, b| a.bounds.smallest.cmp(&b.bounds.smallest));
+        sort_by(&mut files, |a, b| a.bounds.smallest.cmp(&b.bounds.smallest));
         Ok(TableFiles(files))
     }
 

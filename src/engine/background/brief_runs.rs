@@ -9,6 +9,7 @@ use super::slices::run_within_space;
 use crate::compaction::picker::Compaction;
 use crate::compaction::{self, PickContext};
 use crate::keyspaces::KeyspaceState;
+use crate::sorted::sort_by;
 use crate::store::Core;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,7 +36,7 @@ pub(crate) fn catch_up_before_close(core: &Core) {
     let mut keyspaces = Vec::from_iter(
         core.all_keyspaces().into_iter().filter_map(|one| Some((due(core, &one)?.score, one))),
     );
-    keyspaces.sort_by(|a, b| b.0.total_cmp(&a.0));
+    sort_by(&mut keyspaces, |a, b| b.0.total_cmp(&a.0));
     let mut bytes = 0;
     for (_, keyspace) in &keyspaces {
         if bytes >= MAX_BYTES {

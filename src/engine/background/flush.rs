@@ -20,13 +20,13 @@ use crate::event::Event;
 use crate::job::JobKind;
 use crate::keyspaces::{KeyspaceState, Sealed};
 use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
+use crate::sorted::{FlatMap, sort_by_key};
 use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
 use crate::tables::UnsyncedTable;
 use crate::wal::ValueSegment;
 use crate::workers::{Duty, side_by_side};
 use esker_table::{FormatId, SeqNo};
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -104,7 +104,7 @@ fn seal_small(core: &Core) -> bool {
     }
     let keyspaces = core.all_keyspaces();
     let mut sizes: Vec<_> = keyspaces.iter().map(|one| (one.memtable().bytes_used(), one.id)).collect();
-    sizes.sort_unstable_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+    sort_by_key(&mut sizes, |(bytes, _)| std::cmp::Reverse(*bytes));
     for (_, id) in sizes.into_iter().take_while(|(bytes, _)| *bytes > 0) {
         if backpressure.sealed_bytes() >= limit / 2 {
             break;
@@ -147,7 +147,7 @@ pub(super) fn flush_in_passing(core: &Core, keyspaces: &[Arc<KeyspaceState>]) ->
 /// leaves the log alone.
 pub(super) fn release_log(core: &Core) -> Result<()> {
     core.note_failure(core.committer.leave_idle_segment(true))?;
-    let oldest = core.committer.oldest_needed_segment(&BTreeMap::new()).min(core.store.versions.newest_wal());
+    let oldest = core.committer.oldest_needed_segment(&FlatMap::new()).min(core.store.versions.newest_wal());
     if oldest > core.store.versions.oldest_wal() {
         // A subscription may still read them after a power loss.
         core.sync_log()?;
@@ -209,7 +209,7 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
         core.store.events.emit(&Event::FlushBegin { keyspace: flush.keyspace.name().to_owned() });
         segments.push(core.committer.take_value_segments(&flush.sealed)?);
     }
-    let (mut unsynced, mut written) = (Vec::with_capacity(flushes.len()), BTreeMap::new());
+    let (mut unsynced, mut written) = (Vec::with_capacity(flushes.len()), FlatMap::new());
     let outcome = write_side_by_side(core, flushes, segments, &mut written);
     for flush in &mut *flushes {
         let Some(Flushed { added, unsynced: tables, overwrites }) = written.remove(&flush.keyspace.id) else {
@@ -239,7 +239,7 @@ fn write_side_by_side(
     core: &Core,
     flushes: &[KeyspaceFlush<'_>],
     segments: Vec<Vec<ValueSegment>>,
-    written: &mut BTreeMap<KeyspaceId, Flushed>,
+    written: &mut FlatMap<KeyspaceId, Flushed>,
 ) -> Result<()> {
     let taken = core.committer.workers.begin_flush();
     let memory_a_thread = flushes.iter().map(KeyspaceFlush::memory).sum::<usize>() / taken.threads;
@@ -294,7 +294,7 @@ fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
     }
     let is_space_scarce = core.space().is_some_and(|space| !space.is_enough_for(0));
     core.note_failure(core.committer.leave_idle_segment(is_space_scarce))?;
-    let flushed: BTreeMap<KeyspaceId, usize> =
+    let flushed: FlatMap<KeyspaceId, usize> =
         flushes.iter().map(|flush| (flush.keyspace.id, flush.sealed.len())).collect();
     // The MANIFEST may only name segments that exist. The segment that records are appended to may have no
     // file yet.

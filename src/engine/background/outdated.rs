@@ -9,6 +9,7 @@ use crate::compaction::{Choice, Pick, Reason};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
+use crate::sorted::sort_by_key;
 use crate::store::Core;
 use std::cell::LazyCell;
 use std::sync::Arc;
@@ -59,7 +60,7 @@ fn too_old(core: &Core, keyspace: &KeyspaceState) -> Option<Arc<FileMeta>> {
     };
     let old = version.tables().filter(|table| table.created_millis <= before).filter(is_readable);
     let mut old: Vec<_> = old.collect();
-    old.sort_unstable_by_key(|table| table.created_millis);
+    sort_by_key(&mut old, |table| table.created_millis);
     // Only a newer version of the engine can rewrite a table that is read-only.
     let is_rewritable = |table: &&Arc<FileMeta>| {
         core.caches.tables.slot(table).table().is_ok_and(|table| !table.properties().read_only)

@@ -9,6 +9,7 @@ use crate::batch::Ops;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::{Env, LocalEnv};
+use crate::sorted::sort_by_key;
 use crate::store::{Core, Settings, Shared, SharedMemory};
 use crate::sync::std_lock;
 use crate::tables::Cache;
@@ -237,7 +238,7 @@ impl PoolState {
             core.store.health.check_writable().is_ok() && !core.store.health.full_disk.is_full()
         });
         let mut active: Vec<_> = stores.iter().map(|core| (core.committer.active_bytes(), core)).collect();
-        active.sort_unstable_by_key(|(bytes, _)| *bytes);
+        sort_by_key(&mut active, |(bytes, _)| *bytes);
         let mut total: usize = active.iter().map(|(bytes, _)| bytes).sum();
         while let Some((bytes, largest)) = active.pop()
             && total >= self.limits.memtable_bytes

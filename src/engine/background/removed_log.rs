@@ -5,8 +5,8 @@ use super::flush::flush_keyspaces;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::manifest::VersionEdit;
+use crate::sorted::FlatMap;
 use crate::store::Core;
-use std::collections::BTreeMap;
 use std::io::ErrorKind::NotFound;
 
 fn is_gone(core: &Core, name: FileName) -> bool {
@@ -56,7 +56,7 @@ pub(super) fn leave_old_log(core: &Core) -> Result<()> {
     core.note_failure(core.committer.begin_new_segment())?;
     flush_keyspaces(core, &core.all_keyspaces())?;
     // A flush of nothing makes no edit.
-    let oldest = core.committer.oldest_needed_segment(&BTreeMap::new()).min(core.store.versions.newest_wal());
+    let oldest = core.committer.oldest_needed_segment(&FlatMap::new()).min(core.store.versions.newest_wal());
     core.log_and_apply(VersionEdit { oldest_wal: Some(oldest), ..VersionEdit::default() }, |_| ())?;
     core.remove_old_segments();
     Ok(())

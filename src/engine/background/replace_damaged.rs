@@ -8,10 +8,10 @@ use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{FileMeta, KeyspaceEdit};
 use crate::salvage::{Merge, Salvaged, Scratch, Sorted};
+use crate::sorted::FlatMap;
 use crate::store::Core;
 use crate::value_tables::Moves;
 use esker_table::Fragments;
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ fn salvage_of(
 /// damaged. Returns `false` if that must be tried again later.
 fn move_out_of(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
     let scratch = scratch_of(core);
-    let (mut given_up, version) = (BTreeMap::new(), keyspace.version());
+    let (mut given_up, version) = (FlatMap::new(), keyspace.version());
     let Some(values) = version.values.get(&number) else { return Ok(true) };
     let Some(salvaged) = salvage_of(core, keyspace, &values.meta, &scratch) else { return Ok(false) };
     given_up.insert(number, salvaged.entries);

@@ -9,6 +9,7 @@ use super::{fifo, interrupts, outdated};
 use crate::compaction::{self, Choice, Pick, PickContext, Reason, Region};
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
+use crate::sorted::sort_by;
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::workers::{Duty, Lane};
@@ -65,7 +66,7 @@ pub(crate) fn compact_once(core: &Core, duty: Duty) -> Result<bool> {
     };
     let mut ranked: Vec<_> =
         keyspaces.iter().filter_map(|keyspace| Some((scheduler.score(keyspace)?, keyspace))).collect();
-    ranked.sort_by(|a, b| b.0.total_cmp(&a.0));
+    sort_by(&mut ranked, |a, b| b.0.total_cmp(&a.0));
     let mut done = 0;
     for (score, keyspace) in ranked {
         if done >= SMALL_JOBS || (done > 0 && score == 0.0) {

@@ -11,6 +11,7 @@ use crate::keyspaces::KeyspaceState;
 use crate::manifest::{DataFile, FileMeta, VersionEdit};
 use crate::metrics;
 use crate::scrub::{Listed, PacedFile, Pass, Queue};
+use crate::sorted::sort_by_key;
 use crate::store::Core;
 use crate::sync::std_try_lock;
 use esker_table::BlockSource;
@@ -98,7 +99,7 @@ fn tables_left(core: &Core, requests: u64) -> Option<Vec<Listed>> {
     let suspects = &state.bookmark.suspects;
     let left = state.bookmark.pass.as_ref().map(|pass| pass.left.clone()).unwrap_or_default();
     tables.retain(|table| left.contains(&table.number) || suspects.contains(&table.number));
-    tables.sort_by_key(|table| (suspects.contains(&table.number), Reverse(table.number)));
+    sort_by_key(&mut tables, |table| (suspects.contains(&table.number), Reverse(table.number)));
     state.stats.left_bytes = tables.iter().map(|table| table.size).sum();
     Some(tables)
 }

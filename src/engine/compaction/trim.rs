@@ -13,10 +13,10 @@ use super::split::Splitter;
 use super::subcompaction::check_in;
 use crate::entry::{Entry, ValuePlace, is_delete, place_of};
 use crate::manifest::{AddedFile, FileMeta, Version};
+use crate::sorted::{FlatMap, sort_by_key};
 use crate::value_tables::ValueTables;
 use crate::{Error, Result};
 use esker_table::{Fragments, RangeTombstone, ReadOptions, SeqNo, Slice, Trailer};
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ pub(crate) struct Trim {
     /// one.
     tied_bytes: f64,
     /// For each table that may lose entries, its size divided by the size of its entries before compression.
-    scales: BTreeMap<u64, f64>,
+    scales: FlatMap<u64, f64>,
 }
 
 /// What is left of a table.
@@ -82,7 +82,7 @@ impl Trim {
     /// Chooses the oldest entries, of about `bytes` bytes, and at least one.
     pub(crate) fn find(context: &JobContext<'_>, version: &Version, bytes: u64) -> Result<Trim> {
         let (mut first, mut last) = oldest_seqnos(version, bytes).into_inner();
-        let mut scales = BTreeMap::new();
+        let mut scales = FlatMap::new();
         for table in version.tables().filter(|table| table.min_seqno <= last) {
             let mut raw = 0;
             each_item(context, table, |item| raw += item.raw)?;
@@ -220,7 +220,7 @@ impl Trim {
 /// Returns sequence numbers among which the oldest `bytes` bytes are sure to be.
 fn oldest_seqnos(version: &Version, bytes: u64) -> RangeInclusive<SeqNo> {
     let mut tables: Vec<&Arc<FileMeta>> = version.tables().collect();
-    tables.sort_unstable_by_key(|table| table.max_seqno);
+    sort_by_key(&mut tables, |table| table.max_seqno);
     let first = tables.iter().map(|table| table.min_seqno).min().unwrap_or(0);
     let (mut sum, mut last) = (0, first);
     for table in tables {

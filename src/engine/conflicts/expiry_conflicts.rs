@@ -22,8 +22,8 @@ use crate::error::Result;
 use crate::fs::Env;
 use crate::manifest::KeyspaceId;
 use crate::read::Bounds;
+use crate::sorted::{FlatMap, sort_by};
 use esker_table::SeqNo;
-use std::collections::BTreeMap;
 use std::ops::Bound::Included;
 
 /// If a transaction has missed more keys in a keyspace than this, one note spans all of them. The same holds
@@ -35,7 +35,7 @@ const MAX_NOTES: usize = 256;
 
 /// Where committed transactions may have found values expired, and their instants.
 #[derive(Debug, Default)]
-pub(crate) struct ExpiryConflicts(BTreeMap<KeyspaceId, Vec<(Bounds, u64)>>);
+pub(crate) struct ExpiryConflicts(FlatMap<KeyspaceId, Vec<(Bounds, u64)>>);
 
 impl ExpiryConflicts {
     /// Leaves the notes of a transaction that commits, if another one may have an earlier instant.
@@ -103,7 +103,7 @@ fn join_neighbours(notes: &mut Vec<(Bounds, u64)>) {
         let (a, b) = (a.lower().unwrap_or_default(), b.lower().unwrap_or_default());
         a.iter().zip(b).take_while(|(a, b)| a == b).count()
     };
-    notes.sort_unstable_by(|a, b| a.0.lower.cmp(&b.0.lower));
+    sort_by(notes, |a, b| a.0.lower.cmp(&b.0.lower));
     let mut lengths: Vec<usize> = notes.windows(2).map(|pair| shared(&pair[0].0, &pair[1].0)).collect();
     let median = *lengths.select_nth_unstable(notes.len() / 2).1;
     notes.dedup_by(|(next, its_instant), (joined, instant)| {

@@ -3,7 +3,7 @@
 use super::cipher::{Cipher, random};
 use super::master::MasterKey;
 use super::secret::{self, SECRET_LEN, Secret};
-use std::collections::BTreeMap;
+use crate::sorted::FlatMap;
 use std::io;
 use zeroize::Zeroizing;
 
@@ -30,7 +30,7 @@ pub(crate) struct WrappedKeys {
 #[derive(Clone)]
 pub(crate) struct Keyring {
     master: MasterKey,
-    pub(super) secrets: BTreeMap<KeyId, Secret>,
+    pub(super) secrets: FlatMap<KeyId, Secret>,
     pub(crate) wrapped: WrappedKeys,
     /// Whether it begins the encryption of its store.
     is_first: bool,
@@ -49,7 +49,7 @@ impl Keyring {
         self.master.weakness.as_deref().filter(|_| self.is_first)
     }
 
-    fn wrap(master: MasterKey, secrets: BTreeMap<KeyId, Secret>) -> io::Result<Keyring> {
+    fn wrap(master: MasterKey, secrets: FlatMap<KeyId, Secret>) -> io::Result<Keyring> {
         let key = secret::new(random()?);
         let list_key = master.first.wrap_key(&key)?;
         // A wrapper that cannot undo its work would lose the whole store, and only at the next opening.
@@ -88,7 +88,7 @@ impl Keyring {
             let (id, secret) = bytes.split_first_chunk()?;
             Some((KeyId::from_le_bytes(*id), secret::copy_of(secret)?))
         };
-        let secrets: Option<BTreeMap<_, _>> = list.chunks(ENTRY_LEN).map(entry).collect();
+        let secrets: Option<FlatMap<_, _>> = list.chunks(ENTRY_LEN).map(entry).collect();
         match secrets.filter(|secrets| secrets.keys().any(|&id| id != PLAIN)) {
             Some(secrets) => Ok(Keyring { master, secrets, wrapped, is_first: false }),
             None => {

@@ -4,8 +4,8 @@ use super::cipher::{Cipher, SALT_LEN, random};
 use super::keyring::{KeyId, Keyring, PLAIN};
 use super::secret::Secret;
 use crate::error::{self, Error, Result};
+use crate::sorted::FlatMap;
 use crate::sync::std_lock;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::{fmt, io};
@@ -19,7 +19,7 @@ struct Known {
     keyring: Arc<Keyring>,
     /// Also those that were retired since the store was opened. A cursor or a feed may still read a removed
     /// file.
-    secrets: BTreeMap<KeyId, (Secret, KeyUse)>,
+    secrets: FlatMap<KeyId, (Secret, KeyUse)>,
 }
 
 /// Keeps a data key from being retired. A new file holds one, because nothing on disk names its key until it
@@ -61,7 +61,7 @@ impl Keys {
 
     pub(crate) fn of(keyring: Keyring) -> Keys {
         error::hide_keys();
-        let known = Known { keyring: Arc::new(keyring.clone()), secrets: BTreeMap::new() };
+        let known = Known { keyring: Arc::new(keyring.clone()), secrets: FlatMap::new() };
         let keys = Keys(Some(Arc::new(Mutex::new(known))));
         keys.replace(keyring);
         keys

@@ -18,6 +18,7 @@ use crate::fs::{HeldFile, Hold};
 use crate::manifest::read_current;
 use crate::options::TableIo;
 use crate::record::HEADER_LEN;
+use crate::sorted::FlatMap;
 use crate::sync::std_lock;
 use crate::wal::LogPlace;
 use esker_table::ByteSource;
@@ -51,7 +52,7 @@ pub(crate) struct Listing {
     log_end: Option<LogPlace>,
     pub(super) names: Vec<String>,
     /// The files that change, by name.
-    pub(super) files: BTreeMap<String, Arc<dyn ByteSource>>,
+    pub(super) files: FlatMap<String, Arc<dyn ByteSource>>,
     /// For each segment that was scanned, the end of its last record.
     scanned: BTreeMap<u64, u64>,
 }

@@ -16,9 +16,10 @@ use crate::error::{Error, Result};
 use crate::fs::filename::{BYPASSED, CHANGES, FileName, KEY_FILES};
 use crate::fs::{Background, DirLock, Env, HeldFile, LockMode, Opened, TableQuota, WritableFile};
 use crate::options::TableIo;
+use crate::sorted::FlatMap;
 use crate::sync::std_lock;
 use esker_table::ByteSource;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -33,7 +34,7 @@ pub(crate) struct Image {
     io: TableIo,
     listing: Mutex<Arc<Listing>>,
     /// The tables of the listing, and those of earlier ones until they are [released](Image::keep_only).
-    tables: Mutex<BTreeMap<u64, Arc<HeldFile>>>,
+    tables: Mutex<FlatMap<u64, Arc<HeldFile>>>,
 }
 
 impl Image {

@@ -9,6 +9,7 @@ use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
 use crate::read::{Bounds, Cursor, ReadOptions};
+use crate::sorted::{FlatMap, sort_by_key};
 use crate::store::Core;
 use crate::sync::std_lock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +35,7 @@ impl<'a> NewSizes<'a> {
     /// in the ledger.
     pub(super) fn of(core: &Core, ledger: &Mutex<Ledger>, ops: &Ops<'a>) -> NewSizes<'a> {
         let mut changes = NewSizes::default();
-        let mut ranges: BTreeMap<KeyspaceId, RangeMap<()>> = BTreeMap::new();
+        let mut ranges: FlatMap<KeyspaceId, RangeMap<()>> = FlatMap::new();
         for (position, op) in ops.iter().enumerate() {
             if op.range_end().is_some() {
                 changes.forget_written(&op);
@@ -133,7 +134,7 @@ impl<'a> NewSizes<'a> {
     /// already be visible.
     pub(super) fn written(&self, core: &Core, ledger: &Mutex<Ledger>) -> Vec<Pair<'a>> {
         let mut written: Vec<&Written<'a>> = self.written.values().collect();
-        written.sort_unstable_by_key(|written| written.position);
+        sort_by_key(&mut written, |written| written.position);
         // The operands since the last read pay for the next one, so a merge takes constant time on average.
         let is_due = |&Pair { size, keyspace, .. }: &Pair<'_>| {
             size.guessed > (size.bytes - size.guessed.min(size.bytes)) / 16

@@ -3,14 +3,14 @@
 
 use crate::manifest::FileMeta;
 use crate::options::KeyspaceOptions;
+use crate::sorted::FlatMap;
 use crate::sync::std_lock;
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
 /// The measured sizes by the numbers of their tables, each with the options for which it holds. No other lock
 /// is taken under this one.
 #[derive(Debug, Default)]
-pub(crate) struct FinalSizes(Mutex<BTreeMap<u64, (u64, Weak<KeyspaceOptions>)>>);
+pub(crate) struct FinalSizes(Mutex<FlatMap<u64, (u64, Weak<KeyspaceOptions>)>>);
 
 impl FinalSizes {
     /// `None` if the table has pointers, and was not measured with these options.

@@ -1,8 +1,8 @@
 //! [`UnreadableTables`]: the damaged tables of a keyspace, which compaction leaves out.
 
 use crate::error::Error;
+use crate::sorted::FlatMap;
 use crate::sync::std_lock;
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// tables. Their intact entries remain readable.
 #[derive(Debug, Default)]
 pub(crate) struct UnreadableTables {
-    by_number: Mutex<BTreeMap<u64, Unreadable>>,
+    by_number: Mutex<FlatMap<u64, Unreadable>>,
 }
 
 #[derive(Clone, Debug)]

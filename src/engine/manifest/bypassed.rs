@@ -11,8 +11,8 @@ use crate::encryption::Keys;
 use crate::fs::Env;
 use crate::fs::filename::BYPASSED;
 use crate::record::text::{TextFormat, numbers};
+use crate::sorted::FlatMap;
 use esker_table::SeqNo;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
@@ -22,7 +22,7 @@ const FORMAT: TextFormat =
 /// The content of the file [`BYPASSED`].
 #[derive(Debug, Default)]
 pub(crate) struct Bypassed {
-    seqnos: BTreeMap<KeyspaceId, SeqNo>,
+    seqnos: FlatMap<KeyspaceId, SeqNo>,
     /// The ids of dropped keyspaces.
     dropped: Vec<Range<KeyspaceId>>,
     pub(crate) limits: Limits,

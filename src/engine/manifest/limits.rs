@@ -7,7 +7,7 @@ use super::encoding::keyspace_options;
 use crate::encryption::hex;
 use crate::options::Chosen;
 use crate::record::text::numbers;
-use std::collections::BTreeMap;
+use crate::sorted::FlatMap;
 
 /// A place in a MANIFEST, up to which it is durable.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +20,7 @@ struct Position {
 #[derive(Debug, Default)]
 pub(crate) struct Limits {
     /// The keyspaces that have a limit, or have overruled one. The records hold only their limits.
-    records: BTreeMap<KeyspaceId, KeyspaceRecord>,
+    records: FlatMap<KeyspaceId, KeyspaceRecord>,
     /// Where the MANIFEST has these limits. `None` if it has had none since the store was opened.
     as_of: Option<Position>,
     /// The next file number at that place.

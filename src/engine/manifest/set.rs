@@ -327,10 +327,16 @@ impl VersionSet {
     /// [`resume`](VersionSet::resume) succeeds.
     pub(crate) fn log_and_apply(
         &self,
-        mut edit: VersionEdit,
+        edit: VersionEdit,
         install: impl FnOnce(&[(KeyspaceId, Arc<Version>)]),
     ) -> Result<()> {
         let mut log = std_lock(&self.log);
+        install(&self.apply(&mut log, edit)?);
+        Ok(())
+    }
+
+    /// Makes an edit durable, and part of the state. Returns the new versions.
+    fn apply(&self, log: &mut Log, mut edit: VersionEdit) -> Result<Vec<(KeyspaceId, Arc<Version>)>> {
         log.check()?;
         edit.next_file = Some(self.next_file.load(Ordering::Acquire));
         edit.next_keyspace = Some(self.next_keyspace.load(Ordering::Acquire));
@@ -347,16 +353,15 @@ impl VersionSet {
                 found => found.map(|()| unpublished.push(file))?,
             }
         }
-        if let Err(error) = self.write(&mut log, &edit) {
-            *log = after_failure(&log, &error, &unpublished);
+        if let Err(error) = self.write(log, &edit) {
+            *log = after_failure(log, &error, &unpublished);
             return Err(error);
         }
-        self.publish_all(&mut log, &unpublished)?;
+        self.publish_all(log, &unpublished)?;
         let versions: Vec<_> =
             checked.iter().filter_map(|(id, new)| Some((*id, Arc::clone(&new.as_ref()?.version)))).collect();
         std_lock(&self.state).take(&edit, checked);
-        install(&versions);
-        Ok(())
+        Ok(versions)
     }
 
     fn write(&self, log: &mut Log, edit: &VersionEdit) -> Result<()> {

@@ -11,6 +11,7 @@ use super::file_meta::FileMeta;
 use super::version::Version;
 use crate::fs::filename::FileName;
 use crate::metrics;
+use crate::sorted::FlatMap;
 use esker_table::SeqNo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,12 +55,12 @@ pub(crate) struct StoreState {
     pub(crate) next_keyspace: KeyspaceId,
     /// Tables that no version names but that may still be on disk.
     pub(crate) obsolete: BTreeSet<u64>,
-    pub(crate) keyspaces: BTreeMap<KeyspaceId, KeyspaceState>,
+    pub(crate) keyspaces: FlatMap<KeyspaceId, KeyspaceState>,
     /// The numbers of the tables that the versions name.
     live: BTreeSet<u64>,
     /// The keyspaces by name. With this index, the time to check an edit does not depend on the number of
     /// keyspaces.
-    names: BTreeMap<String, KeyspaceId>,
+    names: FlatMap<String, KeyspaceId>,
 }
 
 /// The keyspaces that an edit changes, with their new states. `None` for a dropped keyspace.

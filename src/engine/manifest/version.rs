@@ -16,7 +16,8 @@ use super::edit::{AddedFile, KeyspaceEdit};
 use super::file_meta::FileMeta;
 use super::run_tables::{RunTables, Totals};
 use super::value_table::ValueTable;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::sorted::{FlatMap, sort_by};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -81,12 +82,12 @@ pub(crate) struct Version {
     /// Always has [`MAX_LEVELS`] elements.
     pub(crate) levels: Vec<Level>,
     /// The value tables that the tables in the levels point into, by number.
-    pub(crate) values: BTreeMap<u64, ValueTable>,
+    pub(crate) values: FlatMap<u64, ValueTable>,
 }
 
 impl Default for Version {
     fn default() -> Version {
-        Version { levels: vec![Level::default(); MAX_LEVELS], values: BTreeMap::new() }
+        Version { levels: vec![Level::default(); MAX_LEVELS], values: FlatMap::new() }
     }
 }
 
@@ -156,7 +157,7 @@ impl Version {
     pub(crate) fn apply(&self, edit: &KeyspaceEdit) -> Result<Version, String> {
         let mut next = self.clone();
         next.remove(&edit.removed)?;
-        let mut by_level: BTreeMap<usize, Vec<&AddedFile>> = BTreeMap::new();
+        let mut by_level: FlatMap<usize, Vec<&AddedFile>> = FlatMap::new();
         for added in &edit.added {
             check_table(&added.meta)?;
             if added.meta.is_value_table() {
@@ -199,7 +200,7 @@ impl Version {
     }
 
     fn remove(&mut self, removed: &[(usize, u64)]) -> Result<(), String> {
-        let mut by_level: BTreeMap<usize, BTreeSet<u64>> = BTreeMap::new();
+        let mut by_level: FlatMap<usize, BTreeSet<u64>> = FlatMap::new();
         for &(level, number) in removed {
             if !by_level.entry(level).or_default().insert(number) {
                 return Err(format!("table {number} is removed from level {level} twice"));
@@ -235,7 +236,7 @@ impl Version {
 impl Level {
     /// Adds tables to their runs, and checks these runs.
     fn add(&mut self, level: usize, added: &[&AddedFile]) -> Result<(), String> {
-        let mut by_run: BTreeMap<u64, Vec<Arc<FileMeta>>> = BTreeMap::new();
+        let mut by_run: FlatMap<u64, Vec<Arc<FileMeta>>> = FlatMap::new();
         for file in added {
             by_run.entry(file.run).or_default().push(Arc::clone(&file.meta));
         }
@@ -245,7 +246,7 @@ impl Level {
             if self.runs.get(at).is_some_and(|run| run.id == id) {
                 tables.extend_from_slice(&self.runs.remove(at).tables);
             }
-            tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));
+            sort_by(&mut tables, |a, b| a.smallest.cmp(&b.smallest));
             if let Some([a, b]) = tables.windows(2).find(|pair| !pair[0].ends_before(&pair[1].smallest)) {
                 return Err(format!(
                     "tables {} and {} overlap in run {id} of level {level}",

@@ -7,6 +7,7 @@ use super::point::ReadPoint;
 use super::read_state::ReadState;
 use crate::error::Result;
 use crate::manifest::FileMeta;
+use crate::sorted::sort_by_key;
 use esker_table::Trailer;
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ impl ReadState {
                     .extend(Some((meta, slot.table()?.properties().user_keys)).filter(|(_, keys)| *keys > 0));
             }
         }
-        known.sort_unstable_by_key(|(meta, _)| &meta.smallest);
+        sort_by_key(&mut known, |(meta, _)| &meta.smallest);
         let (mut count, mut rest, options) = (0, Bounds::all(), options.clone().fill_cache(false));
         let scan = |bounds| {
             let mut cursor = Cursor::at(self.clone(), point, bounds, &options);

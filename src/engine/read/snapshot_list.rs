@@ -14,6 +14,7 @@ use super::ttl_buckets::Horizons;
 use crate::fork::Origin;
 use crate::manifest::KeyspaceId;
 use crate::memtable::Gaps;
+use crate::sorted::FlatMap;
 use crate::sync::{Apart, std_lock};
 use esker_table::SeqNo;
 use esker_table::stripes::{Stripes, thread_number};
@@ -160,12 +161,12 @@ fn earliest(stripes: &[MutexGuard<'_, Live>]) -> Option<u64> {
 /// moment.
 #[derive(Default)]
 pub(crate) struct Shown {
-    pub(crate) states: BTreeMap<KeyspaceId, Arc<ReadState>>,
+    pub(crate) states: FlatMap<KeyspaceId, Arc<ReadState>>,
     pub(crate) seqno: SeqNo,
     /// For each keyspace, the sequence number of its last change that has bypassed the log, or 0.
-    pub(crate) bypassed: BTreeMap<KeyspaceId, SeqNo>,
+    pub(crate) bypassed: FlatMap<KeyspaceId, SeqNo>,
     /// For the keyspaces in which entries can outlive a time to live.
-    pub(crate) horizons: BTreeMap<KeyspaceId, Horizons>,
+    pub(crate) horizons: FlatMap<KeyspaceId, Horizons>,
 }
 
 /// A live snapshot. Dropping it removes it from the list.

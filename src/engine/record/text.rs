@@ -46,9 +46,13 @@ impl TextFormat {
         name: &str,
         lines: impl IntoIterator<Item = String>,
     ) -> Result<()> {
+        TextFormat::replace(env, dir, name, &self.encode(lines))
+    }
+
+    fn replace(env: &dyn Env, dir: &Path, name: &str, text: &str) -> Result<()> {
         let (path, tmp) = (dir.join(name), dir.join(format!("{name}.tmp")));
         let file = env.create(&tmp).map_err(|error| Error::io(&tmp, "create", error))?;
-        let written = file.append(self.encode(lines).as_bytes()).and_then(|()| file.sync());
+        let written = file.append(text.as_bytes()).and_then(|()| file.sync());
         drop(file);
         if let Err(error) = written.and_then(|()| env.rename(&tmp, &path)) {
             // The disk may be full, so do not leave a partial file.
@@ -85,6 +89,15 @@ impl TextFormat {
         path: &Path,
         bytes: &[u8],
         mut each: impl FnMut(&str, &str) -> Option<()>,
+    ) -> Result<()> {
+        self.parse_lines(path, bytes, &mut each)
+    }
+
+    fn parse_lines(
+        &self,
+        path: &Path,
+        bytes: &[u8],
+        each: &mut dyn FnMut(&str, &str) -> Option<()>,
     ) -> Result<()> {
         let mut lines = checked(bytes).ok_or_else(|| self.damaged(path, 0, "its checksum is wrong"))?.lines();
         let first = lines.next().unwrap_or_default();

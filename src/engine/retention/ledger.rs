@@ -8,6 +8,7 @@ use crate::fs::filename::CHANGES;
 use crate::fs::{self, Env};
 use crate::manifest::{KeyspaceId, StoreState};
 use crate::record::text::{TextFormat, numbers};
+use crate::sorted::FlatMap;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -79,9 +80,9 @@ pub(crate) struct Mark {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ledger {
     repaired: u64,
-    pub(crate) subscriptions: BTreeMap<String, (Anchor, Standing)>,
+    pub(crate) subscriptions: FlatMap<String, (Anchor, Standing)>,
     /// The most bytes of log that are kept only for a subscription, by its name.
-    pub(crate) limits: BTreeMap<String, u64>,
+    pub(crate) limits: FlatMap<String, u64>,
     pub(crate) marks: BTreeMap<SeqNo, Mark>,
     pub(crate) epochs: Epochs,
 }

@@ -22,12 +22,13 @@ use crate::fs::filename::{FileName, KEPT_LOG};
 use crate::fs::{self, Env};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::StoreState;
+use crate::sorted::FlatMap;
 use crate::wal;
 use crate::watches::Watch;
 use crate::write::committer::Committer;
 use esker_table::SeqNo;
 use ledger::{Ledger, Mark};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -60,7 +61,7 @@ pub(crate) struct Retention {
     /// in the ledger as long as the next recovery could still find the edit in the MANIFEST.
     in_doubt: BTreeSet<SeqNo>,
     /// The open feeds, by their ids. A feed that is missing here has exceeded `feed_bytes`.
-    pub(crate) feeds: BTreeMap<u64, FeedHold>,
+    pub(crate) feeds: FlatMap<u64, FeedHold>,
     next_feed: u64,
     /// The most bytes in [`KEPT_LOG`] that only feeds need, besides the newest segment. `None` for no limit.
     pub(crate) feed_bytes: Option<u64>,
@@ -99,7 +100,7 @@ impl Retention {
             oldest: ledger.anchors().map(|anchor| anchor.segment).min().unwrap_or(u64::MAX),
             ledger,
             in_doubt: BTreeSet::new(),
-            feeds: BTreeMap::new(),
+            feeds: FlatMap::new(),
             next_feed: 0,
             feed_bytes: None,
             is_writing: false,
@@ -276,6 +277,10 @@ impl Retention {
     pub(crate) fn amend(&mut self, store: &StoreContext, change: impl FnOnce(&mut Ledger)) -> Result<()> {
         let mut ledger = self.ledger.clone();
         change(&mut ledger);
+        self.store_ledger(store, ledger)
+    }
+
+    fn store_ledger(&mut self, store: &StoreContext, mut ledger: Ledger) -> Result<()> {
         if !self.in_doubt.is_empty() && !store.versions.has_failed() {
             ledger.marks.retain(|seqno, _| !self.in_doubt.contains(seqno));
         }

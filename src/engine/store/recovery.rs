@@ -15,13 +15,13 @@ use crate::memtable::{Memtable, entry_bound};
 use crate::metrics;
 use crate::read::ReadState;
 use crate::record::LogEnd;
+use crate::sorted::FlatMap;
 use crate::tables::{FormatRegistry, TableCache};
 use crate::wal::{self, TornLog};
 use crate::write::commit_state::ENTRY_BYTES;
 use crate::write::committer::Committer;
 use crate::write::limits::WriteLimits;
 use esker_table::{SeqNo, Slice, Trailer};
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ pub(crate) fn known_log(state: &StoreState) -> wal::Known {
 
 /// The keyspaces during the replay of the log.
 pub(crate) struct Recovered {
-    keyspaces: BTreeMap<KeyspaceId, RecoveredKeyspace>,
+    keyspaces: FlatMap<KeyspaceId, RecoveredKeyspace>,
     /// Ids below this were assigned. Those that are not in `keyspaces` were dropped.
     next_keyspace: KeyspaceId,
     pub(super) last_seqno: SeqNo,
@@ -114,7 +114,7 @@ impl Recovered {
     /// No keyspaces, and nothing replayed.
     pub(super) fn new(settings: &Settings) -> Recovered {
         Recovered {
-            keyspaces: BTreeMap::new(),
+            keyspaces: FlatMap::new(),
             next_keyspace: 0,
             last_seqno: 0,
             has_new_lifetimes: false,

@@ -22,6 +22,7 @@ use crate::fs::{Env, Evictable, HeldFile, Permit, no_wait};
 use crate::manifest::FileMeta;
 use crate::metrics::Metrics;
 use crate::options::TableIo;
+use crate::sorted::sort_by_key;
 use crate::sync::std_lock;
 use crate::workers::{Duty, Workers};
 use esker_table::stripes::LazyStripes;
@@ -127,7 +128,7 @@ impl TableCache {
     fn slots_but(&self, numbers: &BTreeSet<u64>) -> Vec<Arc<TableSlot>> {
         let mut slots: Vec<_> = std_lock(&self.shared.slots).values().filter_map(Weak::upgrade).collect();
         slots.retain(|slot| !numbers.contains(&slot.meta.number));
-        slots.sort_unstable_by_key(|slot| slot.meta.number);
+        sort_by_key(&mut slots, |slot| slot.meta.number);
         slots
     }
 

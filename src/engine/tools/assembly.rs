@@ -19,6 +19,7 @@ use crate::manifest::{
 use crate::operator::MergeOperator;
 use crate::options::KeyspaceOptions;
 use crate::salvage;
+use crate::sorted::sort_by_key;
 use crate::store::{self, DEFAULT_KEYSPACE_NAME, Settings, recorded};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{FormatId, Fragments, Properties, SeqNo, Slice};
@@ -251,7 +252,7 @@ impl Builder {
         let output =
             Output { env: &*env, dir, keys: &Keys::NONE, next_file: AtomicU64::new(FIRST_MANIFEST + 1) };
         let (empty, mut all) = (KeyspaceParts::new(DEFAULT_KEYSPACE_NAME), Vec::from_iter(keyspaces));
-        all.sort_by_key(|parts| parts.name != DEFAULT_KEYSPACE_NAME);
+        sort_by_key(&mut all, |parts| parts.name != DEFAULT_KEYSPACE_NAME);
         if all.first().is_none_or(|first| first.name != DEFAULT_KEYSPACE_NAME) {
             all.insert(0, &empty);
         }

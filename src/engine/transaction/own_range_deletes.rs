@@ -5,13 +5,14 @@ use crate::conflicts::RangeMap;
 use crate::manifest::KeyspaceId;
 use crate::metrics::step;
 use crate::read::Bounds;
+use crate::sorted::FlatMap;
 use std::collections::BTreeMap;
 
 /// The range deletes of a batch, by their positions in it.
 #[derive(Debug, Default)]
 pub(super) struct OwnRangeDeletes {
     /// For each key, the newest one that covers it.
-    newest: BTreeMap<KeyspaceId, RangeMap<BatchPosition>>,
+    newest: FlatMap<KeyspaceId, RangeMap<BatchPosition>>,
     /// The parts of `newest` that each one has replaced, descending.
     replaced: BTreeMap<BatchPosition, Vec<(Bounds, BatchPosition)>>,
 }

@@ -5,8 +5,9 @@ use crate::entry::ValuePlace;
 use crate::error::Result;
 use crate::manifest::FileMeta;
 use crate::salvage::Sorted;
+use crate::sorted::FlatMap;
 use esker_table::{ReadOptions, SeqNo, Slice};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -18,7 +19,7 @@ pub(crate) struct Moves {
     pub(crate) out_of: BTreeSet<u64>,
     /// The intact entries of damaged value tables that were given up. An entry goes if its value is not among
     /// them.
-    pub(crate) given_up: Arc<BTreeMap<u64, Sorted>>,
+    pub(crate) given_up: Arc<FlatMap<u64, Sorted>>,
 }
 
 /// A compaction moves at most as many bytes as this many tables have. A table of pointers can stand for

@@ -9,17 +9,18 @@ use crate::entry::Entry as Decoded;
 use crate::fs::filename::FileName;
 use crate::manifest::{AddedFile, FileGuard, FileMeta, KeyspaceEdit, Pointers};
 use crate::salvage::{Candidate, DamagedTable, Entry, Scratch, Sorted};
+use crate::sorted::FlatMap;
 use esker_table::{Slice, Trailer};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The value tables that exist or that are pointed into.
 #[derive(Default)]
 pub(crate) struct ValueRepair {
-    intact: BTreeMap<u64, Arc<FileMeta>>,
+    intact: FlatMap<u64, Arc<FileMeta>>,
     /// The intact entries of the others, ascending.
-    salvaged: BTreeMap<u64, Sorted>,
+    salvaged: FlatMap<u64, Sorted>,
     /// The files that exist, with their numbers.
     pub(crate) names: Vec<(u64, FileName)>,
     pub(crate) damaged: Vec<DamagedTable>,
@@ -28,7 +29,7 @@ pub(crate) struct ValueRepair {
 impl ValueRepair {
     /// Takes the value tables out of `candidates`. `known` are the tables that the MANIFEST lists.
     pub(crate) fn take_from<'k>(
-        candidates: &mut BTreeMap<u64, Candidate>,
+        candidates: &mut FlatMap<u64, Candidate>,
         known: impl Iterator<Item = &'k Arc<FileMeta>>,
         dir: &Path,
         now: u64,

@@ -17,10 +17,10 @@ use crate::fs::filename::FileName;
 use crate::fs::{self, Env};
 use crate::options::Recovery;
 use crate::record::{self, Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, Record, Salvage};
+use crate::sorted::FlatMap;
 use crate::{Error, Result};
 use esker_table::footer::{FOOTER_LEN, Features, Footer};
 use esker_table::{ByteSource, FormatId};
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -109,7 +109,7 @@ impl Replay {
 
 /// How far a replay has read each segment. The default stands for a log that nobody has read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Progress(BTreeMap<u64, Scanned>);
+pub(crate) struct Progress(FlatMap<u64, Scanned>);
 
 impl Progress {
     /// Checks that `file` has intact records as far as the replay has read segment `number`, or to its own

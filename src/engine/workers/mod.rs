@@ -9,7 +9,7 @@ pub(crate) mod stand_in;
 pub(crate) use awaited::Awaited;
 pub(crate) use fetchers::Fetchers;
 pub(crate) use load::{Lane, Load};
-pub(crate) use side_by_side::side_by_side;
+pub(crate) use side_by_side::{run_parts, side_by_side};
 
 use crate::fs::Background;
 use crate::sync::std_lock;

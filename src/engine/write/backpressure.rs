@@ -19,9 +19,10 @@ use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::keyspaces::{KeyspaceState, Keyspaces, Memtables, Pace};
 use crate::manifest::KeyspaceId;
+use crate::sorted::FlatMap;
 use crate::sync::{Apart, std_lock};
 use crate::workers::Workers;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
@@ -48,7 +49,7 @@ pub(crate) struct Backpressure {
     sealed_bytes: AtomicUsize,
     /// One for each reason. So a write that a flush slows a little does not queue behind those of an overrun
     /// keyspace.
-    schedules: Mutex<BTreeMap<&'static str, Schedule>>,
+    schedules: Mutex<FlatMap<&'static str, Schedule>>,
     /// The schedules go by real time from here on, because an environment's clock need not advance during a
     /// sleep.
     opened: Instant,

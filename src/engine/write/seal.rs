@@ -11,10 +11,10 @@ use crate::keyspaces::Sealed;
 use crate::manifest::KeyspaceId;
 use crate::memtable::Memtable;
 use crate::options::Compression;
+use crate::sorted::FlatMap;
 use crate::sync::{lock, std_lock};
 use crate::value_tables::value_compression;
 use crate::wal::ValueSegment;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A log segment with fewer bytes than this is not closed early. Removing it would free too little space to
@@ -151,7 +151,7 @@ impl Committer {
 
     /// Returns the oldest log segment that any memtable needs. Ignores the sealed memtables that are already
     /// written to tables: `flushed` gives their number for each keyspace, counted from the oldest.
-    pub(crate) fn oldest_needed_segment(&self, flushed: &BTreeMap<KeyspaceId, usize>) -> u64 {
+    pub(crate) fn oldest_needed_segment(&self, flushed: &FlatMap<KeyspaceId, usize>) -> u64 {
         let state = lock(&self.state);
         let unflushed = state.active.values().flat_map(|active| {
             let skip = flushed.get(&active.keyspace.id).copied().unwrap_or(0);

@@ -9,6 +9,7 @@ use super::value_gc::ValueGc;
 use super::{InputRun, Pick, PickContext, Reason, by_age, entry_expiry};
 use crate::manifest::{FileMeta, Version};
 use crate::options::CompactionStrategy;
+use crate::sorted::sort_by_key;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -67,7 +68,7 @@ pub(super) fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pic
     }
     // The sort is stable, so among tables of one age the older run comes first.
     let mut tables: Vec<&Arc<FileMeta>> = by_age(version).rev().flat_map(|(_, run)| &run.tables).collect();
-    tables.sort_by_key(|table| table.min_seqno);
+    sort_by_key(&mut tables, |table| table.min_seqno);
     let (mut left, mut newest, mut count) = (total, 0, 0);
     for (index, table) in tables.iter().enumerate() {
         left = left.saturating_sub(size_of(table));

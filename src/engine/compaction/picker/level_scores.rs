@@ -4,6 +4,7 @@ use super::leveled::{LAST, Leveled, full_depth, is_dense};
 use super::stack::Stack;
 use super::{Choice, MIN_COVERED, Pick, Reason, TableSpan, l0};
 use crate::manifest::Totals;
+use crate::sorted::sort_by;
 
 /// The score of a stack that has `l0_trigger` runs while no more are expected. Readers gain from its
 /// compaction, but no writer waits for it.
@@ -24,7 +25,7 @@ impl Leveled<'_> {
         let mut due: Vec<_> = stacks.iter().filter_map(|stack| Some((self.score(stack)?, stack))).collect();
         due.retain(|&((score, _), _)| score > least && self.context.has_thread_for(score));
         // Among equals the upper stack goes first, because its compaction may take the lower ones along.
-        due.sort_by(|((a, _), _), ((b, _), _)| b.total_cmp(a));
+        sort_by(&mut due, |((a, _), _), ((b, _), _)| b.total_cmp(a));
         let from_below = due.into_iter().find_map(|((score, reason), stack)| {
             Some(Pick { choice: self.relieve(stack, reason)?, reason, score })
         });

@@ -4,6 +4,7 @@ use super::{Choice, InputRun, Pick, PickContext, Region};
 use crate::compaction::{Dead, Expired};
 use crate::manifest::{AddedFile, FileGuard, FileMeta, KeyspaceEdit, Version};
 use crate::options::{ByLevel, CompactionStrategy, KeyspaceOptions};
+use crate::sorted::FlatMap;
 use esker_table::codec::Compression;
 use esker_table::{FormatId, Fragments, Properties, RangeTombstone, SeqNo};
 use std::collections::BTreeMap;
@@ -76,7 +77,7 @@ pub(crate) struct Sketch {
     pub(crate) covered: BTreeMap<u64, u64>,
     pub(crate) horizon: SeqNo,
     pub(crate) snapshots: Vec<SeqNo>,
-    pub(crate) tombstones: BTreeMap<u64, Vec<RangeTombstone>>,
+    pub(crate) tombstones: FlatMap<u64, Vec<RangeTombstone>>,
     /// The number of a table that counts as damaged.
     pub(crate) damaged: Option<u64>,
 }

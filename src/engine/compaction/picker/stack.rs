@@ -10,6 +10,7 @@
 
 use super::{InputRun, TableSpan};
 use crate::manifest::{FileMeta, Totals, Version};
+use crate::sorted::{sort_by, sort_by_key};
 use std::sync::Arc;
 
 /// See the head of this file. A compaction grows a stack by [adding](Stack::with) what lies below it.
@@ -58,7 +59,7 @@ impl Stack {
         let runs = self.inputs.iter().enumerate();
         let mut tables: Vec<_> =
             runs.flat_map(|(run, input)| input.tables.iter().map(move |table| (run, table))).collect();
-        tables.sort_by(|a, b| a.1.smallest.cmp(&b.1.smallest));
+        sort_by(&mut tables, |a, b| a.1.smallest.cmp(&b.1.smallest));
         let mut furthest: Option<&Arc<FileMeta>> = None;
         let mut groups: Vec<Vec<(usize, &Arc<FileMeta>)>> = Vec::new();
         for (run, table) in tables {
@@ -71,7 +72,7 @@ impl Stack {
             furthest = furthest.into_iter().chain([table]).max_by_key(|table| table.reach());
         }
         let stack = |mut group: Vec<(usize, &Arc<FileMeta>)>| {
-            group.sort_by_key(|(run, _)| *run);
+            sort_by_key(&mut group, |(run, _)| *run);
             let inputs = group.chunk_by(|a, b| a.0 == b.0).map(|tables| InputRun {
                 tables: tables.iter().map(|(_, table)| Arc::clone(table)).collect(),
                 ..self.inputs[tables[0].0]

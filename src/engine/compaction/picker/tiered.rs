@@ -22,6 +22,7 @@ use super::{
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Totals, Version};
 use crate::options::CompactionStrategy;
+use crate::sorted::sort_by;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -124,7 +125,7 @@ fn combine(
     let (to_level, to_run) = place(runs, &range);
     let inputs = &runs[range.clone()];
     let mut tables: Vec<&Arc<FileMeta>> = inputs.iter().flat_map(|r| &r.tables).collect();
-    tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));
+    sort_by(&mut tables, |a, b| a.smallest.cmp(&b.smallest));
     let apart = tables.windows(2).all(|pair| pair[0].ends_before(&pair[1].smallest));
     let is_movable = |input: &InputRun| {
         same_layout(context.options, input.level, to_level) && !must_rewrite_at_bottom(context, &input.tables)

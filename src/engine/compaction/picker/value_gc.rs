@@ -18,6 +18,7 @@ use super::stack::Stack;
 use super::{Choice, InputRun, Pick, PickContext, Reason, l0, tiered};
 use crate::manifest::{Totals, ValueTable, Version};
 use crate::options::CompactionStrategy;
+use crate::sorted::sort_by;
 use crate::value_tables::{Moves, VALUE_TABLE_BYTES};
 use std::collections::BTreeSet;
 
@@ -128,7 +129,7 @@ impl<'a> ValueGc<'a> {
         let mut all: Vec<_> = self.readable().filter(|values| wanted(values) && !is_stuck(values)).collect();
         let live_share =
             |values: &ValueTable| values.live as f64 / (values.live as f64 + values.dead() as f64);
-        all.sort_by(|a, b| live_share(a).total_cmp(&live_share(b)));
+        sort_by(&mut all, |a, b| live_share(a).total_cmp(&live_share(b)));
         let most = self.movable().min(self.version.bytes() / PASS);
         let (mut freed, mut size) = (0, 0);
         let victims = all.into_iter().take_while(|values| {

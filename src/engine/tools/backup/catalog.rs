@@ -6,6 +6,7 @@ use super::warning::RestoreWarning;
 use crate::error::Result;
 use crate::fs::filename::{CURRENT, PROGRAM_OPTIONS, is_key_file};
 use crate::record::text::{TextFormat, numbers};
+use crate::sorted::FlatMap;
 use crate::store::descent::Parent;
 use crate::store::store_id::Identity;
 use std::collections::BTreeMap;
@@ -100,7 +101,7 @@ pub(super) struct Catalog {
     /// Whether a time to live or a FIFO limit was changed after its last write.
     pub(super) has_new_lifetimes: bool,
     /// The stores by node. The only one in the generation of a store has the name [`NO_NODE`].
-    pub(super) stores: BTreeMap<String, Files>,
+    pub(super) stores: FlatMap<String, Files>,
 }
 
 pub(super) const NO_NODE: &str = "";
@@ -146,7 +147,7 @@ fn archive_line(archive: u128) -> String {
 }
 
 impl Catalog {
-    pub(super) fn new(head: Head, stores: BTreeMap<String, Files>) -> Catalog {
+    pub(super) fn new(head: Head, stores: FlatMap<String, Files>) -> Catalog {
         let Head { number, created_millis, seqno, store, identity, parent, is_partial, state, .. } = head;
         let Head { archive, has_new_lifetimes, .. } = head;
         let pieces = || stores.values().flat_map(Files::values).flatten();
@@ -241,7 +242,7 @@ impl Catalog {
 #[derive(Default)]
 struct Reading {
     head: Head,
-    stores: BTreeMap<String, Files>,
+    stores: FlatMap<String, Files>,
     /// The node to which the next files belong.
     node: String,
 }

@@ -13,6 +13,7 @@ use crate::encryption::MasterKey;
 use crate::error::{Error, Result};
 use crate::fs::LocalEnv;
 use crate::fs::filename::{FileName, is_key_file};
+use crate::sorted::FlatMap;
 use crate::store::directory::UNFINISHED_CHECKPOINT;
 use crate::store::store_id::Identity;
 use crate::sync::std_lock;
@@ -33,7 +34,7 @@ const CHECK_MEMORY: usize = 16 << 20;
 #[derive(Debug)]
 pub struct ClusterBackup {
     new: NewGeneration,
-    nodes: Mutex<BTreeMap<String, Files>>,
+    nodes: Mutex<FlatMap<String, Files>>,
     originals: Mutex<BTreeMap<String, Original>>,
     key: Option<MasterKey>,
 }

@@ -177,7 +177,8 @@ pub(super) fn backup(
         has_new_lifetimes,
         ..Head::default()
     };
-    let report = new.complete(&mut Catalog::new(head, [(NO_NODE.to_owned(), run.files)].into()))?;
+    let report =
+        new.complete(&mut Catalog::new(head, [(NO_NODE.to_owned(), run.files)].into_iter().collect()))?;
     // The generation is complete. The rest only saves space and time.
     let remembers = remembers && health.check_open().is_ok();
     if remembers {

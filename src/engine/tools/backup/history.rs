@@ -6,6 +6,7 @@ use super::lineage::Lineage;
 use super::storage::Storage;
 use super::timeline::{Source, Timeline};
 use crate::error::Result;
+use crate::sorted::sort_by_key;
 use std::ops::RangeInclusive;
 
 /// The backups of one store. A store that is restored, copied or begun anew has a history of its own. So has
@@ -80,7 +81,7 @@ pub(super) fn histories_of(lineage: &Lineage, storage: &Storage) -> Vec<History>
 
 fn spans_of(timeline: &Timeline) -> Vec<Span> {
     let mut points = Vec::from_iter(timeline.points.values());
-    points.sort_by_key(|point| (point.first, point.source));
+    sort_by_key(&mut points, |point| (point.first, point.source));
     let mut spans = Vec::<Span>::new();
     for point in points {
         let goes_on = |span: &&mut Span| point.first - u64::from(point.is_chunk()) <= *span.seqnos.end();

@@ -11,8 +11,9 @@ use super::reach::Reach;
 use super::timeline::{Entry, Point, Timeline};
 use super::warning::RestoreWarning;
 use crate::error::{Error, Result};
+use crate::sorted::{FlatMap, sort_by, sort_by_key};
 use crate::store::descent::Parent;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 
 /// How often a place is read while removals change it.
@@ -35,7 +36,7 @@ pub(super) struct Lineage {
     pub(super) timelines: Vec<Timeline>,
     /// The parent of each.
     pub(super) links: Vec<Option<Link>>,
-    pub(super) unreadable: BTreeMap<u64, Error>,
+    pub(super) unreadable: FlatMap<u64, Error>,
     /// The last chunk of each archive that has no generation.
     pub(super) orphans: Vec<Chunk>,
     /// The numbers of the generations of clusters, each with its time.
@@ -75,9 +76,9 @@ impl Lineage {
         }
         let named = entries.iter().filter_map(|entry| entry.archive);
         let ids = Vec::from_iter(BTreeSet::from_iter(named.chain(archive::list(storage)?)));
-        let reaches = BTreeMap::from_iter(storage.for_each(&ids, |&id| Ok((id, Reach::read(storage, id)?)))?);
+        let reaches = FlatMap::from_iter(storage.for_each(&ids, |&id| Ok((id, Reach::read(storage, id)?)))?);
         let listed = storage.for_each(&ids, |&id| Ok((id, Chunk::list_with_lengths(storage, id)?)))?;
-        let mut archives = BTreeMap::from_iter(listed);
+        let mut archives = FlatMap::from_iter(listed);
         lineage.timelines = timelines_of(entries, &mut archives);
         for timeline in &mut lineage.timelines {
             timeline.reaches.extend(timeline.archives.keys().map(|id| reaches[id]));
@@ -160,8 +161,8 @@ fn store_of(generation: &Generation) -> Result<u128, &std::path::Path> {
 }
 
 /// Takes the `archives` that the generations name.
-fn timelines_of(mut entries: Vec<Entry>, archives: &mut BTreeMap<u128, Chunks>) -> Vec<Timeline> {
-    entries.sort_by(|a, b| (store_of(&a.generation), a.count).cmp(&(store_of(&b.generation), b.count)));
+fn timelines_of(mut entries: Vec<Entry>, archives: &mut FlatMap<u128, Chunks>) -> Vec<Timeline> {
+    sort_by(&mut entries, |a, b| (store_of(&a.generation), a.count).cmp(&(store_of(&b.generation), b.count)));
     let mut timelines = Vec::new();
     for of_store in entries.chunk_by(|a, b| store_of(&a.generation) == store_of(&b.generation)) {
         let mut timeline = Timeline::default();
@@ -178,6 +179,6 @@ fn timelines_of(mut entries: Vec<Entry>, archives: &mut BTreeMap<u128, Chunks>) 
     for id in entries.iter().filter_map(|entry| entry.archive) {
         archives.remove(&id);
     }
-    timelines.sort_by_cached_key(|timeline| timeline.numbers().min());
+    sort_by_key(&mut timelines, |timeline| timeline.numbers().min());
     timelines
 }

@@ -7,8 +7,9 @@ use super::sweep::Turn;
 use super::verified::{verify, verify_once};
 use crate::error::{Error, Result};
 use crate::fs::LockMode;
+use crate::sorted::FlatMap;
 use crate::sync::std_lock;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 
 /// What a removal by rule takes, and what it leaves.
@@ -23,7 +24,7 @@ struct Plan {
     /// Those of them that take the place of the old ones.
     successors: BTreeSet<Stored>,
     /// The newest generation of each store that loses one. While it exists, no old number is given out again.
-    newest: BTreeMap<u64, Generation>,
+    newest: FlatMap<u64, Generation>,
 }
 
 /// Which of the files that stay are read.
@@ -84,7 +85,7 @@ impl Backups {
             ));
         }
         // For each identity, how many newer generations there are, and how many of them are whole.
-        let mut newer = BTreeMap::<u128, (usize, usize)>::new();
+        let mut newer = FlatMap::<u128, (usize, usize)>::new();
         let _lock = self.lock(LockMode::Exclusive)?;
         let reading = if self.storage.bucket().is_some() { Reading::New(&|| false) } else { Reading::All };
         let plan = self.plan(reading, |catalog| {
@@ -136,8 +137,8 @@ impl Backups {
     fn plan(&self, reading: Reading<'_>, mut is_old: impl FnMut(&Catalog) -> bool) -> Result<Plan> {
         self.mark_ends()?;
         let mut plan = Plan::default();
-        let mut unread = BTreeMap::<Option<u128>, BTreeSet<Stored>>::new();
-        let mut newest = BTreeMap::new();
+        let mut unread = FlatMap::<Option<u128>, BTreeSet<Stored>>::new();
+        let mut newest = FlatMap::new();
         self.for_each_catalog(|catalog| {
             let generation = &catalog.generation;
             let of_store = unread.entry(generation.identity).or_default();

@@ -90,7 +90,7 @@ impl Search<'_> {
         // A continuous backup may have got further than a single one with a higher number.
         let may_be_overtaken = !route.generation.is_continued
             && (self.backups.storage.bucket().is_some() || !orphans.is_empty());
-        if let Some((&number, error)) = unreadable.last_key_value()
+        if let Some((&number, error)) = unreadable.iter().next_back()
             && (number > route.generation.number || may_be_overtaken)
         {
             return Err(error.clone());

@@ -6,7 +6,7 @@ use super::place::BackupPlace;
 use crate::error::{Error, Result};
 use crate::fs::Env;
 use crate::sync::std_lock;
-use crate::workers::side_by_side;
+use crate::workers::run_parts;
 use esker_table::{ByteSource, Slice, TableError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -141,16 +141,21 @@ impl Storage {
         items: &[I],
         work: impl Fn(&I) -> Result<T> + Sync,
     ) -> Result<Vec<T>> {
-        let threads = if self.bucket().is_some() { TRANSFERS.min(items.len()) } else { 1 };
-        let left = Mutex::new(0..items.len());
-        let take_next = || std_lock(&left).next();
-        let done = side_by_side(self.env.background(), "esker-backup", &vec![(); threads], |()| {
-            let results = std::iter::from_fn(take_next).map(|at| Ok((at, work(&items[at])?)));
-            results.collect::<Result<Vec<_>>>().inspect_err(|_| *std_lock(&left) = 0..0)
+        let results = Vec::from_iter(items.iter().map(|_| Mutex::new(None)));
+        self.for_each_index(items.len(), &|index| {
+            *std_lock(&results[index]) = Some(work(&items[index])?);
+            Ok(())
         })?;
-        let mut done = Vec::from_iter(done.into_iter().flatten());
-        done.sort_by_key(|(at, _)| *at);
-        Ok(done.into_iter().map(|(_, result)| result).collect())
+        Ok(results.iter().filter_map(|result| std_lock(result).take()).collect())
+    }
+
+    fn for_each_index(&self, count: usize, work: &(dyn Fn(usize) -> Result<()> + Sync)) -> Result<()> {
+        let threads = if self.bucket().is_some() { TRANSFERS.min(count) } else { 1 };
+        let left = Mutex::new(0..count);
+        let take_next = || std_lock(&left).next();
+        run_parts(self.env.background(), "esker-backup", threads, &|_| {
+            std::iter::from_fn(take_next).try_for_each(work).inspect_err(|_| *std_lock(&left) = 0..0)
+        })
     }
 }
 

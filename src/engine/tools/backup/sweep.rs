@@ -11,8 +11,9 @@ use super::pool::{FILES, Stored};
 use super::reach::Reach;
 use crate::error::Result;
 use crate::fs::remove_if_there;
+use crate::sorted::FlatMap;
 use crate::sync::std_lock;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 /// Held by a continuous backup while it makes a generation. Its pruning looks for backups only in between,
@@ -134,7 +135,7 @@ fn meets_backup(notice: Option<&Notice>, turn: Turn<'_>) -> Result<bool> {
 pub(super) struct Needs {
     pub(super) files: BTreeSet<Stored>,
     /// For each archive, the last write of its oldest generation.
-    archives: BTreeMap<u128, u64>,
+    archives: FlatMap<u128, u64>,
 }
 
 impl Needs {

@@ -5,6 +5,7 @@ use super::archive::{CLOCK_SLACK_MILLIS, Chunk, Chunks};
 use super::catalog::Generation;
 use super::reach::Reach;
 use super::warning::RestoreWarning;
+use crate::sorted::FlatMap;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
 
@@ -78,7 +79,7 @@ pub(super) struct Timeline {
     /// In the order in which the store began them.
     pub(super) entries: Vec<Entry>,
     /// The chunks after the first generation of each archive.
-    pub(super) archives: BTreeMap<u128, Chunks>,
+    pub(super) archives: FlatMap<u128, Chunks>,
     /// How far those archives are known to have gone.
     pub(super) reaches: Vec<Reach>,
     /// By their last writes and their sources.

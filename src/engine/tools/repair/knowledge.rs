@@ -9,6 +9,7 @@ use crate::manifest::{
 use crate::options::Recovery;
 use crate::record::{LogEnd, LogKind, Salvage};
 use crate::salvage::HIGHEST_ID;
+use crate::sorted::FlatMap;
 use crate::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,11 +24,11 @@ pub(super) struct Knowledge {
     pub(super) state: Option<StoreState>,
     /// Whether that state is of a mirror whose last record is unfinished or damaged.
     pub(super) may_lack_last_edit: bool,
-    pub(super) ages: BTreeMap<KeyspaceId, Ages>,
-    pub(super) keyspaces: BTreeMap<KeyspaceId, KeyspaceRecord>,
+    pub(super) ages: FlatMap<KeyspaceId, Ages>,
+    pub(super) keyspaces: FlatMap<KeyspaceId, KeyspaceRecord>,
     /// The next file number when each of these records was written. Tables with lower numbers know of no
     /// later one.
-    pub(super) recorded_at: BTreeMap<KeyspaceId, u64>,
+    pub(super) recorded_at: FlatMap<KeyspaceId, u64>,
     dropped: BTreeSet<KeyspaceId>,
     pub(super) bypassed: Bypassed,
     /// Why the file of `bypassed` could not be read.
@@ -73,7 +74,7 @@ struct Extent {
 
 impl Files<'_> {
     /// Adds the intact edits of one copy of MANIFEST `number` to `edits`, by their offsets.
-    fn salvage(&self, name: FileName, number: u64, edits: &mut BTreeMap<u64, VersionEdit>) -> Result<Extent> {
+    fn salvage(&self, name: FileName, number: u64, edits: &mut FlatMap<u64, VersionEdit>) -> Result<Extent> {
         let mut extent = Extent::default();
         if !self.names.contains(&name) {
             return Ok(extent);
@@ -192,7 +193,7 @@ impl Knowledge {
     /// Reads both copies of one MANIFEST, past any damage. Returns whether any edit is readable.
     fn read_manifest(&mut self, files: &Files<'_>, number: u64) -> Result<bool> {
         let [manifest, mirror] = FileName::of_manifest(number);
-        let mut edits = BTreeMap::new();
+        let mut edits = FlatMap::new();
         let in_manifest = files.salvage(manifest, number, &mut edits)?;
         let in_mirror = files.salvage(mirror, number, &mut edits)?;
         // An edit reaches the mirror once it is durable in the MANIFEST, and is sealed after that.

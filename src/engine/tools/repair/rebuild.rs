@@ -8,11 +8,12 @@ use crate::manifest::{
     AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
 };
 use crate::salvage::{Candidate, DamagedTable, Entry, Merge, Rewrite, Sorted, clip};
+use crate::sorted::{FlatMap, sort_by_key};
 use crate::tools::table_writer::TABLE_BYTES;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{Fragments, Kind, RangeTombstone, SeqNo, Slice, Trailer};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -248,7 +249,7 @@ impl Repair<'_> {
             next_keyspace: Some(records.keys().max().map_or(1, |id| id + 1).max(self.known.next_keyspace)),
             ..VersionEdit::default()
         };
-        let mut by_keyspace: BTreeMap<KeyspaceId, Vec<u64>> = BTreeMap::new();
+        let mut by_keyspace: FlatMap<KeyspaceId, Vec<u64>> = FlatMap::new();
         for candidate in self.candidates.values().filter(|c| c.is_usable()) {
             if let Some(id) = self.keyspace_of(candidate, &records) {
                 by_keyspace.entry(id).or_default().push(candidate.number);
@@ -312,7 +313,7 @@ impl Repair<'_> {
     fn keyspace_of(
         &self,
         candidate: &Candidate,
-        records: &BTreeMap<KeyspaceId, KeyspaceRecord>,
+        records: &FlatMap<KeyspaceId, KeyspaceRecord>,
     ) -> Option<KeyspaceId> {
         let known = self.known.tables.get(&candidate.number).map(|(id, _)| *id);
         let stamped = || candidate.stamp().map(|stamp| stamp.id);
@@ -448,7 +449,7 @@ impl Repair<'_> {
 /// Sorts tables by age and gives each a run. If two tables overlap, the newer one gets the higher run.
 /// Returns `None` if two overlapping tables have interleaved sequence numbers.
 fn layers(metas: &mut [Arc<FileMeta>]) -> Option<Vec<u64>> {
-    metas.sort_by_key(|meta| (meta.max_seqno, meta.number));
+    sort_by_key(metas, |meta| (meta.max_seqno, meta.number));
     let mut layers: Vec<u64> = Vec::with_capacity(metas.len());
     for (i, newer) in metas.iter().enumerate() {
         let mut layer = 0;

@@ -11,9 +11,10 @@ use super::knowledge::Stamped;
 use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Stamp};
 use crate::options::Chosen;
 use crate::salvage::HIGHEST_ID;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::sorted::{FlatMap, sort_by_key};
+use std::collections::BTreeSet;
 
-type Records = BTreeMap<KeyspaceId, KeyspaceRecord>;
+type Records = FlatMap<KeyspaceId, KeyspaceRecord>;
 
 /// The keyspace that every store has.
 const DEFAULT: (KeyspaceId, &str) = (0, "default");
@@ -95,7 +96,7 @@ impl Repair<'_> {
         }
         self.add_unrecorded(&mut records);
         self.make_names_unique(&mut records);
-        for (&id, record) in &mut records {
+        for (&id, record) in records.iter_mut() {
             self.settle_limits(id, record, stamps.get(&id).map_or(&[], Vec::as_slice));
             if record.ttl().is_some() && self.ages(id).is_empty() {
                 self.report.notes.push(format!(
@@ -159,10 +160,10 @@ impl Repair<'_> {
 
     /// For each keyspace, the records in those of its tables that may know more than the MANIFEST. The one
     /// from the table with the newest entry comes last.
-    fn later_stamps(&self) -> BTreeMap<KeyspaceId, Vec<Stamped>> {
+    fn later_stamps(&self) -> FlatMap<KeyspaceId, Vec<Stamped>> {
         let mut tables: Vec<_> = self.candidates.values().collect();
-        tables.sort_by_key(|table| table.seqnos().1);
-        let mut stamps: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        sort_by_key(&mut tables, |table| table.seqnos().1);
+        let mut stamps: FlatMap<_, Vec<_>> = FlatMap::new();
         for table in tables {
             if let Some(stamp) = table.stamp()
                 && !self.known.is_dropped(stamp.id)

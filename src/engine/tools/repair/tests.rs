@@ -12,6 +12,7 @@ use crate::wal::{self, Segment};
 use esker_table::codec::varint;
 use esker_table::{Fragments, Kind, RangeTombstone, Slice, Trailer};
 use esker_test_depth::by_depth;
+use std::collections::BTreeMap;
 
 mod unknown;
 

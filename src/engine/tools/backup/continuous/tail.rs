@@ -5,6 +5,7 @@ use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::manifest::{KeyspaceId, KeyspaceRecord};
 use crate::retention::{Anchor, FeedHold};
+use crate::sorted::FlatMap;
 use crate::store::Core;
 use crate::store::store_id::random;
 use crate::sync::std_lock;
@@ -12,7 +13,7 @@ use crate::tools::backup::archive::{CLOCK_SLACK_MILLIS, Chunk, begin_chunk, comm
 use crate::wal::{Follower, LogPlace};
 use esker_table::SeqNo;
 use esker_table::codec::checksum::crc32c;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -32,7 +33,7 @@ pub(super) struct Tail {
     end: Anchor,
     /// The keys and the keyspaces when the archive began.
     keys: Keys,
-    keyspaces: BTreeMap<KeyspaceId, KeyspaceRecord>,
+    keyspaces: FlatMap<KeyspaceId, KeyspaceRecord>,
     option_changes: u64,
     /// Whether they have changed since, or the clock was set back. The archive breaks after its sync points.
     has_changed: bool,
@@ -52,7 +53,7 @@ struct SyncPoint {
     millis: u64,
 }
 
-fn keyspaces(core: &Core) -> BTreeMap<KeyspaceId, KeyspaceRecord> {
+fn keyspaces(core: &Core) -> FlatMap<KeyspaceId, KeyspaceRecord> {
     core.store
         .versions
         .with_state(|state| state.keyspaces.iter().map(|(id, one)| (*id, one.record.clone())).collect())
