@@ -61,21 +61,16 @@ fn read(path: &Path) -> Result<String, String> {
     let resolved = path.to_str().map_or_else(|| Ok(path.into()), |text| value::path(text).map(PathBuf::from));
     let bytes = std::fs::read(resolved?)
         .map_err(|e| format!("cannot read the configuration {shown}: {e}; check the path"))?;
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units = bytes[2..].as_chunks().0.iter().copied().map(unit);
-        let wrong =
-            |_| format!("the configuration {shown} is not UTF-16, as its first bytes say; save it as UTF-8");
-        char::decode_utf16(units).collect::<Result<String, _>>().map_err(wrong)
-    };
-    let text = match &bytes[..] {
-        [0xff, 0xfe, ..] => return utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => return utf16(u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => text,
-    };
-    std::str::from_utf8(text).map(str::to_owned).map_err(|e| {
-        let line = 1 + bytes[..e.valid_up_to()].iter().filter(|b| **b == b'\n').count();
-        format!("line {line} of the configuration {shown} is not UTF-8; save the file in that encoding")
-    })
+    let (text, encoding, has_errors) = encoding_rs::UTF_8.decode(&bytes);
+    if has_errors {
+        let before = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+        let line = 1 + before.matches('\n').count();
+        let encoding = encoding.name();
+        return Err(format!(
+            "line {line} of the configuration {shown} is not {encoding}; save the file as UTF-8"
+        ));
+    }
+    Ok(text.into_owned())
 }
 
 /// `origin` says where the option was set, such as "from the flag --data".

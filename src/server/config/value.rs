@@ -4,7 +4,7 @@ use crate::tls::Port;
 use esker::Durability;
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::request::Level;
-use esker_tools::size::{parse_count, parse_size, split_number};
+use esker_tools::size::{parse_count, parse_size};
 use std::time::Duration;
 
 /// What `GET` does if a key has several siblings, the values of concurrent writes.
@@ -148,30 +148,15 @@ pub(super) fn rate(text: &str, least: u64) -> Result<u64, InvalidValue> {
 /// means seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, InvalidValue> {
     let bad = || format!("`{text}` is not a time; write one like 500ms, 5s, 2m or 1m30s");
-    let mut rest = text.trim();
-    let is_bare = split_number(rest).1.is_empty();
-    let mut total = 0.0;
-    while !rest.is_empty() {
-        let (number, after) = split_number(rest);
-        let (unit, next) = after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
-        let millis = match unit.to_ascii_lowercase().as_str() {
-            "ms" | "msec" | "msecs" | "millisecond" | "milliseconds" => 1.0,
-            "s" | "sec" | "secs" | "second" | "seconds" => 1e3,
-            "m" | "min" | "mins" | "minute" | "minutes" => 6e4,
-            "h" | "hr" | "hrs" | "hour" | "hours" => 36e5,
-            "d" | "day" | "days" => 864e5,
-            "" if is_bare => 1e3,
-            _ => return Err(bad()),
-        };
-        total += number.parse::<f64>().map_err(|_| bad())? * millis;
-        rest = next.trim_start();
+    let mut plain = text.trim().to_ascii_lowercase().replace('_', "");
+    if plain.parse::<f64>().is_ok() {
+        plain.push('s');
     }
     // More than a year is certainly a mistake.
-    if (1.0..=31_536_000_000.0).contains(&total) {
-        Ok(Duration::from_millis(total.round() as u64))
-    } else {
-        Err(bad())
-    }
+    let sensible = Duration::from_millis(1)..=Duration::from_hours(365 * 24);
+    let time =
+        humantime::parse_duration(&plain).ok().filter(|time| sensible.contains(time)).ok_or_else(bad)?;
+    Ok(Duration::from_millis(time.as_millis() as u64))
 }
 
 /// Parses a duration that decides what is kept. A misreading would delete data, so the unit must be clear:

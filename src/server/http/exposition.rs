@@ -1,7 +1,7 @@
-//! The metrics in the text format of Prometheus. The text is created on request. Its format is small and
-//! fixed, so no metrics library is used.
+//! The metrics of the server. They are read on request.
 
 use super::call::{Call, Refused};
+use super::metrics_page::MetricsPage;
 use super::permission::check_viewer;
 use super::port::Reply;
 use crate::health::{Health, severity_name};
@@ -11,45 +11,6 @@ use crate::server::{Server, why_no_writes};
 use esker_cluster::membership::Liveness;
 use esker_cluster::{MemberStatus, NodeStatus};
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write as _};
-
-/// The content type of this format.
-const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-
-/// Appends metrics to a text.
-struct Exposition(String);
-
-impl Exposition {
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
-        let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
-    }
-
-    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: &dyn Display) {
-        self.0.push_str(name);
-        for (i, (label, text)) in labels.iter().enumerate() {
-            self.0.push(if i == 0 { '{' } else { ',' });
-            let text = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-            let _ = write!(self.0, "{label}=\"{text}\"");
-        }
-        let _ = writeln!(self.0, "{} {value}", if labels.is_empty() { "" } else { "}" });
-    }
-
-    fn counter(&mut self, name: &str, help: &str, value: impl Display) {
-        self.head(name, "counter", help);
-        self.sample(name, &[], &value);
-    }
-
-    /// A metric with one sample for each value of `label`.
-    fn by_label(&mut self, name: &str, kind: &str, help: &str, label: &str, samples: Vec<(String, u64)>) {
-        self.head(name, kind, help);
-        samples.iter().for_each(|(text, value)| self.sample(name, &[(label, text)], value));
-    }
-
-    fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
-        self.head(name, "gauge", help);
-        self.sample(name, &[], &value);
-    }
-}
 
 /// The names that the metrics and `/status` use.
 pub(super) const LIVENESS: [(Liveness, &str); 3] =
@@ -60,16 +21,16 @@ const OPENING: (&str, &str) =
 
 /// The metrics while the store is opening.
 pub(super) fn while_opening(uptime_seconds: u64) -> Reply {
-    let mut page = Exposition(String::new());
+    let mut page = MetricsPage::default();
     page.gauge("esker_uptime_seconds", "Seconds since the start.", uptime_seconds);
     page.gauge(OPENING.0, OPENING.1, 1);
-    Reply::of(CONTENT_TYPE, page.0.into())
+    page.reply()
 }
 
 /// All metrics of the server and its store.
 pub(super) async fn metrics(Call { server, head, .. }: Call) -> Result<Reply, Refused> {
     let (server, health) = (&*server, &Health::of(&server).await);
-    let mut page = Exposition(String::with_capacity(16 << 10));
+    let mut page = MetricsPage::default();
     connections(&mut page, server);
     commands(&mut page, server);
     capacity(&mut page, server);
@@ -81,25 +42,22 @@ pub(super) async fn metrics(Call { server, head, .. }: Call) -> Result<Reply, Re
     if let Some(node) = &health.node {
         cluster(&mut page, node);
     }
-    Ok(Reply::of(CONTENT_TYPE, page.0.into()))
+    Ok(page.reply())
 }
 
-fn problems(page: &mut Exposition, server: &Server, health: &Health) {
-    page.gauge("esker_ready", "1 if /readyz answers 200.", u8::from(health.readiness.is_ok()));
-    page.gauge("esker_safe_to_stop", "1 if /safe-to-stop answers 200.", u8::from(health.may_stop.is_ok()));
-    let name = "esker_problems";
-    page.head(
-        name,
-        "gauge",
-        "The problems that /status lists, by kind and severity. A kind without problems has no sample.",
-    );
-    let mut counts: BTreeMap<_, u32> = BTreeMap::new();
+fn problems(page: &mut MetricsPage, server: &Server, health: &Health) {
+    page.gauge("esker_ready", "1 if /readyz answers 200.", u64::from(health.readiness.is_ok()));
+    page.gauge("esker_safe_to_stop", "1 if /safe-to-stop answers 200.", u64::from(health.may_stop.is_ok()));
+    let mut counts: BTreeMap<_, u64> = BTreeMap::new();
     for problem in &health.problems {
         *counts.entry((problem.kind, problem.severity)).or_default() += 1;
     }
-    for ((kind, severity), count) in counts {
-        page.sample(name, &[("kind", kind), ("severity", severity_name(severity))], &count);
-    }
+    let samples = counts.into_iter().map(|((kind, severity), count)| {
+        (vec![("kind", kind.to_owned()), ("severity", severity_name(severity).to_owned())], count)
+    });
+    let help =
+        "The problems that /status lists, by kind and severity. A kind without problems has no sample.";
+    page.gauges("esker_problems", help, samples.collect());
     if let Some(tls) = server.node.tls() {
         page.gauge(
             "esker_certificate_expiry_timestamp_seconds",
@@ -109,7 +67,7 @@ fn problems(page: &mut Exposition, server: &Server, health: &Health) {
     }
 }
 
-fn connections(page: &mut Exposition, server: &Server) {
+fn connections(page: &mut MetricsPage, server: &Server) {
     let m = &server.metrics;
     page.gauge("esker_uptime_seconds", "Seconds since the start.", server.started.elapsed().as_secs());
     page.gauge("esker_connected_clients", "Connections that are open.", server.clients.count());
@@ -157,27 +115,25 @@ fn connections(page: &mut Exposition, server: &Server) {
     );
 }
 
-fn commands(page: &mut Exposition, server: &Server) {
+fn commands(page: &mut MetricsPage, server: &Server) {
     let m = &server.metrics;
     let used = || m.commands.iter().filter(|command| command.calls.get() > 0);
-    let calls = used().map(|command| (command.name.to_owned(), command.calls.get())).collect();
-    page.by_label("esker_commands_total", "counter", "Commands answered.", "command", calls);
-    let errors = used().map(|command| (command.name.to_owned(), command.errors.get())).collect();
-    let help = "Commands answered with an error.";
-    page.by_label("esker_command_errors_total", "counter", help, "command", errors);
-    let name = "esker_request_duration_seconds";
-    page.head(name, "histogram", "Time from the arrival of a request until its reply was ready.");
-    let mut count = 0;
+    let labels = |name: &str| vec![("command", name.to_owned())];
+    let calls = used().map(|command| (labels(command.name), command.calls.get())).collect();
+    page.counters("esker_commands_total", "Commands answered.", calls);
+    let errors = used().map(|command| (labels(command.name), command.errors.get())).collect();
+    page.counters("esker_command_errors_total", "Commands answered with an error.", errors);
+    let mut buckets = Vec::new();
+    let mut below = 0;
     for (bound, upto) in m.latency.cumulative() {
-        let bound = bound.map_or("+Inf".to_owned(), |micros| (micros as f64 / 1e6).to_string());
-        page.sample(&format!("{name}_bucket"), &[("le", &bound)], &upto);
-        count = upto;
+        buckets.push((bound.map_or(f64::INFINITY, |micros| micros as f64 / 1e6), upto - below));
+        below = upto;
     }
-    page.sample(&format!("{name}_sum"), &[], &(m.latency.micros() as f64 / 1e6));
-    page.sample(&format!("{name}_count"), &[], &count);
+    let help = "Time from the arrival of a request until its reply was ready.";
+    page.histogram("esker_request_duration_seconds", help, m.latency.micros() as f64 / 1e6, buckets);
 }
 
-fn capacity(page: &mut Exposition, server: &Server) {
+fn capacity(page: &mut MetricsPage, server: &Server) {
     let used = machine::processor_seconds();
     page.counter("esker_processor_seconds_total", "Processor time that the process has used.", used);
     page.gauge("esker_processors", "Processors that the process may use: the machine's, or fewer under a CPU limit. A CPU request of Kubernetes does not count.", machine::processors());
@@ -187,7 +143,7 @@ fn capacity(page: &mut Exposition, server: &Server) {
     }
 }
 
-fn store(page: &mut Exposition, server: &Server, shows_names: bool) {
+fn store(page: &mut MetricsPage, server: &Server, shows_names: bool) {
     let stats = server.served_db().stats();
     for (name, help, value) in [
         ("writes", "Operations written to the store.", stats.writes),
@@ -240,8 +196,6 @@ fn store(page: &mut Exposition, server: &Server, shows_names: bool) {
         let help = "No write that is older than this is missing from the continuous backup.";
         page.gauge("esker_backup_lag_seconds", help, backup.lag.as_secs_f64());
     }
-    let name = "esker_store_level_bytes";
-    page.head(name, "gauge", "Bytes of tables by level, and by keyspace if the request may see names.");
     let mut sums: BTreeMap<(&str, String), u64> = BTreeMap::new();
     for keyspace in &stats.keyspaces {
         for level in &keyspace.levels {
@@ -249,12 +203,14 @@ fn store(page: &mut Exposition, server: &Server, shows_names: bool) {
             *sums.entry((shown, level.level.to_string())).or_default() += level.bytes;
         }
     }
-    for ((keyspace, level), bytes) in &sums {
-        page.sample(name, &[("keyspace", keyspace), ("level", level)], bytes);
-    }
+    let samples = sums
+        .into_iter()
+        .map(|((keyspace, level), bytes)| (vec![("keyspace", keyspace.to_owned()), ("level", level)], bytes));
+    let help = "Bytes of tables by level, and by keyspace if the request may see names.";
+    page.gauges("esker_store_level_bytes", help, samples.collect());
 }
 
-fn scrubbing(page: &mut Exposition, stats: &esker::stats::ScrubStats) {
+fn scrubbing(page: &mut MetricsPage, stats: &esker::stats::ScrubStats) {
     page.counter("esker_scrub_read_bytes_total", "Bytes that scrubbing has read.", stats.read_bytes);
     let help = "Damaged files that were written anew from memory.";
     page.counter("esker_scrub_mended_files_total", help, stats.mended_files);
@@ -300,7 +256,7 @@ pub(super) fn coordinator(NodeStatus { counters, .. }: &NodeStatus) -> [Count; 8
     ]
 }
 
-fn cluster(page: &mut Exposition, node: &NodeStatus) {
+fn cluster(page: &mut MetricsPage, node: &NodeStatus) {
     for (name, help, value) in coordinator(node) {
         page.counter(&format!("esker_coordinator_{name}_total"), help, value);
     }
@@ -340,18 +296,18 @@ fn cluster(page: &mut Exposition, node: &NodeStatus) {
         "When the oldest deleted or expired value ended that other replicas may lack; 0 if there is none.",
         node.oldest_delete.unwrap_or(0) / 1000,
     );
-    let by_member = |value: &dyn Fn(&MemberStatus) -> u64| {
-        node.members.iter().map(|member| (member.id.to_string(), value(member))).collect()
+    let by_member = |label, value: &dyn Fn(&MemberStatus) -> u64| {
+        node.members.iter().map(|member| (vec![(label, member.id.to_string())], value(member))).collect()
     };
     let help = "1 for the member that delays the removal of deleted data, because it has compared the least.";
-    let delays = by_member(&|member| u64::from(node.deletes_wait_for == Some(member.id)));
-    page.by_label("esker_deletes_wait_for", "gauge", help, "node", delays);
+    let delays = by_member("node", &|member| u64::from(node.deletes_wait_for == Some(member.id)));
+    page.gauges("esker_deletes_wait_for", help, delays);
     let help = "Hints that this node keeps, by the node that they are for.";
-    page.by_label("esker_hints_waiting", "gauge", help, "target", by_member(&|member| member.hints_for_it));
+    page.gauges("esker_hints_waiting", help, by_member("target", &|member| member.hints_for_it));
     let count = |liveness| node.members.iter().filter(|member| member.liveness == liveness).count() as u64;
-    let members = LIVENESS.map(|(liveness, name)| (name.to_owned(), count(liveness)));
+    let members = LIVENESS.map(|(liveness, name)| (vec![("liveness", name.to_owned())], count(liveness)));
     let help = "Members of the cluster by liveness, as this node sees them.";
-    page.by_label("esker_members", "gauge", help, "liveness", members.into());
+    page.gauges("esker_members", help, members.into());
     page.gauge("esker_cluster_epoch", "The epoch: the number of the agreed cluster state.", node.epoch);
     page.gauge("esker_cluster_open", "1 if the ring is sealed and requests are taken.", u64::from(node.open));
     page.gauge("esker_node_ready", "1 if the node has all its data.", u64::from(node.ready));

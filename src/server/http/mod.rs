@@ -13,6 +13,7 @@ mod forget;
 mod idle_timeout;
 mod key;
 mod keyspace;
+mod metrics_page;
 mod node_state;
 mod opening;
 mod operator;
