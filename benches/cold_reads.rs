@@ -9,8 +9,8 @@
 //! thread. Filters and indexes are read beforehand.
 
 use esker::Db;
+use esker::layers::random::Random;
 use esker::options::TableIo;
-use esker::random::Random;
 use esker_benches::{ordered_key, value};
 use std::path::Path;
 use std::process::Command;

@@ -6,7 +6,7 @@
 //!
 //! The defaults are 10 million random pairs of 104 bytes, and two threads. The store lies in `TMPDIR`.
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::{Builder, Db, Durability, Readable, WriteBatch};
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -7,7 +7,7 @@
 //! Keys have 16 bytes, and values are random. The stores lie in `TMPDIR`. Linux only: the processor time
 //! comes from `/proc`.
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::{Db, Durability, ReadOptions, Readable, WriteBatch};
 use std::time::Instant;
 

@@ -8,7 +8,7 @@
 //! The defaults are 8 million pairs and 15 rounds. `TMPDIR` must be on a disk. It needs GNU `dd`, and
 //! `fincore` of util-linux. There is one client for each core, so scrubbing finds none idle.
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::{Db, Durability, Writable, WriteOptions};
 use esker_benches::{ordered_key, value};
 use std::path::{Path, PathBuf};

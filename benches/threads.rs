@@ -13,7 +13,7 @@
 //!
 //! The stores lie in `TMPDIR`.
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::{Db, Durability, WriteBatch};
 use esker_benches::{VALUE_LEN, value};
 use std::time::{Duration, Instant};

@@ -5,32 +5,32 @@
 /// A pseudo-random number generator.
 #[derive(Clone, Debug)]
 pub struct Random {
-    bits: esker::random::Random,
+    bits: esker::layers::random::Random,
 }
 
 impl Random {
     /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Random {
-        Random { bits: esker::random::Random::new(seed) }
+        Random { bits: esker::layers::random::Random::new(seed) }
     }
 
     /// The next number, from the whole range.
-    pub fn next_u64(&mut self) -> u64 {
+    pub(crate) fn next_u64(&mut self) -> u64 {
         self.bits.next_u64()
     }
 
     /// A number below `n`, or 0 if `n` is 0. The bias is at most `n` in 2^64.
-    pub fn below(&mut self, n: u64) -> u64 {
+    pub(crate) fn below(&mut self, n: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(n)) >> 64) as u64
     }
 
     /// True with a probability of `p_per_mille` in 1000.
-    pub fn chance(&mut self, p_per_mille: u32) -> bool {
+    pub(crate) fn chance(&mut self, p_per_mille: u32) -> bool {
         self.below(1000) < u64::from(p_per_mille)
     }
 
     /// Shuffles `items`. Every order is equally likely.
-    pub fn shuffle<T>(&mut self, items: &mut [T]) {
+    pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
         for end in (1..items.len()).rev() {
             let at = self.below(end as u64 + 1) as usize;
             items.swap(end, at);

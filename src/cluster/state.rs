@@ -40,7 +40,7 @@ pub struct Resize {
 
 impl Resize {
     /// Whether the keyspace takes no requests now, because its mode is about to change.
-    pub fn is_pause(&self) -> bool {
+    pub(crate) fn is_pause(&self) -> bool {
         self.next_mode.is_some() && !self.is_copying
     }
 }
@@ -218,13 +218,13 @@ impl ClusterState {
 
     /// Whether the next member to join would take partitions from other members, instead of becoming a
     /// replica of every partition.
-    pub fn moves_partitions(&self) -> bool {
+    pub(crate) fn moves_partitions(&self) -> bool {
         self.ring.as_ref().is_some_and(|ring| ring.members().len() >= usize::from(self.replicas))
     }
 
     /// Returns the departure or resize in progress, if any. Such a change may make existing members copy
     /// additional keys.
-    pub fn reshaping(&self) -> Option<Reshaping> {
+    pub(crate) fn reshaping(&self) -> Option<Reshaping> {
         self.leaving().map(Reshaping::Leaves).or(self.resize.map(Reshaping::Resizes))
     }
 
@@ -252,7 +252,7 @@ impl ClusterState {
     }
 
     /// Whether `keyspace` already has `replicas` copies, or can change to that number now.
-    pub fn can_resize(&self, keyspace: &KeyspaceDefinition, replicas: u8) -> bool {
+    pub(crate) fn can_resize(&self, keyspace: &KeyspaceDefinition, replicas: u8) -> bool {
         self.is_resized(keyspace, replicas) || self.takes_back(keyspace, replicas) || !self.is_changing()
     }
 
@@ -271,7 +271,7 @@ impl ClusterState {
     /// - empty, if `before` is `None` or the reshaping in `before` has completed;
     /// - empty, if the node is the last member, because no write can come from elsewhere;
     /// - `None` otherwise, because the node may still lack writes in leaves that it gained earlier.
-    pub fn gained_since(&self, before: Option<&ClusterState>, node: NodeId) -> Option<KeyspaceLeaves> {
+    pub(crate) fn gained_since(&self, before: Option<&ClusterState>, node: NodeId) -> Option<KeyspaceLeaves> {
         // The node may have missed the state in which the reshaping ended, so the rings tell nothing.
         let has_ended = |before: &ClusterState| {
             let of_others = self.placements().filter(|placed| !placed.previous.contains(&node));
@@ -290,7 +290,7 @@ impl ClusterState {
 
     /// The leaves that a node gains in a [reshaping](Self::reshaping). Empty for a member that is joining:
     /// its store is not in use yet.
-    pub fn gained_leaves(&self, node: NodeId) -> KeyspaceLeaves {
+    pub(crate) fn gained_leaves(&self, node: NodeId) -> KeyspaceLeaves {
         let mut gained = KeyspaceLeaves::new();
         if self.reshaping().is_some() {
             for placed in self.placements().filter(|placed| self.gains(node, placed)) {

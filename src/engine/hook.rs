@@ -139,7 +139,7 @@ pub enum Folded {
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// # let db = esker::Db::open(dir.path())?;
-/// use esker::{KeyspaceOptions, hooks::{Fold, Folded, Shadow}};
+/// use esker::{KeyspaceOptions, layers::{Fold, Folded, Shadow}};
 /// use std::sync::Arc;
 ///
 /// /// Values begin with the year in which their key was first written, in four digits: the oldest one is kept.
@@ -168,6 +168,12 @@ pub enum Folded {
 /// assert_eq!(pages.get("home")?.unwrap(), "1996 Hello");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// A keyspace with a fold refuses `put_expiring`, `ingest`, a time to live and a size limit. It takes range
+/// deletes and `drop_tables` only if the fold [allows](Fold::allows_range_deletes) them. The fold sees the
+/// entries of `ingest_batch` when compactions combine them with older ones. Each program that writes the
+/// keyspace must provide its fold and its collector. With either, long values stay in the tables. If a fold
+/// comes later, one compaction moves back all the values that it meets, and needs room for them.
 pub trait Fold: Send + Sync {
     /// The name of the fold, recorded with the keyspace. Change it when the fold's meaning changes. Without a
     /// fold of this name, the keyspace cannot be opened for writing.
@@ -219,7 +225,7 @@ pub type EntryCount = Box<dyn Fn() -> u64 + Send + Sync>;
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// # let db = esker::Db::open(dir.path())?;
-/// use esker::{KeyspaceOptions, hooks::{Collector, CollectorFactory}};
+/// use esker::{KeyspaceOptions, layers::{Collector, CollectorFactory}};
 /// use std::sync::Arc;
 ///
 /// /// Adds up the lengths of a table's values.

@@ -21,6 +21,7 @@ mod in_memory;
 mod job;
 mod key_file;
 mod keyspaces;
+mod lock_order;
 mod manifest;
 mod memtable;
 mod metrics;
@@ -57,15 +58,14 @@ pub mod changes;
 mod maintenance;
 pub mod tools;
 
-mod layers;
+#[doc(hidden)]
+pub mod layers;
 
 pub use api::{Builder, Db, IngestWriter, Keyspace, Snapshot};
 pub use batch::WriteBatch;
 pub use error::{Error, Result};
 pub use esker_table::Slice;
 pub use esker_table::key::{MAX_KEY_LEN, MAX_VALUE_LEN};
-#[doc(hidden)]
-pub use esker_table::random;
 pub use expiry::Expiry;
 #[doc(inline)]
 pub use options::{Durability, KeyspaceOptions};
@@ -81,16 +81,15 @@ pub use write::{Commit, WriteOptions};
 /// The environment of a store: its files, its clock and its threads. Implement [`Env`](env::Env) to replace
 /// them.
 pub mod env {
-    pub use crate::fs::{Background, DirLock, Env, LocalEnv, LockMode, LockState, TableQuota, WritableFile};
+    pub use crate::fs::{Background, DirLock, Env, LocalEnv, LockMode, LockState, WritableFile};
 }
 
-/// Code that runs in flushes and compactions, and the views of a keyspace that such code needs.
+/// Code that runs in compactions.
 ///
 /// The engine usually calls hooks on its background threads, which run at a low priority. So a hook should
 /// not hold a lock that other threads wait for.
 pub mod hooks {
-    pub use crate::api::{TableInfo, Unflushed, UnflushedEntry, View};
-    pub use crate::hook::*;
+    pub use crate::hook::{CompactionFilter, CompactionInfo, FilterDecision};
 }
 
 /// Limits: of a store in memory, and of the memory, threads and compactions of many stores together.
@@ -110,12 +109,4 @@ pub mod stats {
     pub use crate::scrub::ScrubStats;
     pub use crate::store::{BackupStats, RecoveryReport};
     pub use crate::wal::TornLog;
-}
-
-/// For `esker-rocksdb`: the table of key locks, and the test for a fork that must come before any lock.
-/// Programs use [`Transaction::lock`].
-#[doc(hidden)]
-pub mod locks {
-    pub use crate::conflicts::{KeyLocks, LockFailure, LockOwner, LockRequest};
-    pub use crate::fork::Origin;
 }

@@ -237,7 +237,9 @@ impl Export {
     /// read them.
     pub fn notes(&self) -> Vec<String> {
         let note = |(keyspace, _): &(Keyspace, _)| {
-            let (name, operator) = (keyspace.name(), keyspace.options().merge_operator.as_ref()?.name());
+            let name = keyspace.name();
+            let options = keyspace.options();
+            let operator = options.merge_operator.as_ref()?.name();
             Some(if self.unapplied.contains_key(name) {
                 format!("`{name}` keeps its operands, so open it with its merge operator")
             } else {

@@ -7,7 +7,7 @@ use crate::source::{Source, SourceKeyspace};
 use crate::staging::Staging;
 use crate::tables;
 use esker::env::Background;
-use esker::tools::{KeyspaceParts, TablePart};
+use esker::layers::{KeyspaceParts, TablePart};
 use esker::{Builder, Db, ReadOptions, Readable, Result};
 use esker_table::Run;
 use std::io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};

@@ -16,7 +16,7 @@ use crate::logs;
 use crate::staging::Staging;
 use crate::{Engine, ImportReport, Mode, Source, SourceOptions};
 use esker::env::{Env, LockMode};
-use esker::tools::{NEW_STORE, store_files_among};
+use esker::layers::{NEW_STORE, store_files_among};
 use esker::{Builder, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

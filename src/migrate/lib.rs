@@ -54,6 +54,8 @@ pub use in_place::{
 pub use inspect::inspect;
 pub use old_batches::OldBatches;
 pub use operators::built_in_operator;
+#[doc(hidden)]
+pub use program::option_number;
 pub use source::{Source, SourceOptions};
 
 #[cfg(test)]

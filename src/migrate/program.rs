@@ -106,17 +106,25 @@ pub(crate) fn family_options(theirs: &Options, family: &str) -> String {
 
 /// The name and the value of the option that limits FIFO compaction.
 fn fifo_limit<'a>(option: impl Fn(&str) -> Option<&'a str>) -> (&'static str, u64) {
-    match option("max_data_files_size").and_then(size) {
+    match option("max_data_files_size").and_then(option_number) {
         Some(bytes @ 1..) => ("max_data_files_size", bytes),
-        _ => ("max_table_files_size", option("max_table_files_size").and_then(size).unwrap_or(FIFO_BYTES)),
+        _ => (
+            "max_table_files_size",
+            option("max_table_files_size").and_then(option_number).unwrap_or(FIFO_BYTES),
+        ),
     }
 }
 
-/// A size such as `4096`, `64M` or `64MB`.
-fn size(text: &str) -> Option<u64> {
-    let text = text.trim_end_matches(['b', 'B', 'i', 'I']);
-    let digits = text.trim_end_matches(char::is_alphabetic);
-    let power =
-        ["", "k", "m", "g", "t"].iter().position(|unit| text[digits.len()..].eq_ignore_ascii_case(unit))?;
-    Some((digits.parse::<f64>().ok()? as u64).saturating_mul(1 << (10 * power)))
+/// A number as RocksDB's options have it: perhaps with a fraction, which is dropped, or with `k`, `m`, `g` or
+/// `t` for a power of 1024. `b` or `ib` may follow.
+pub fn option_number(text: &str) -> Option<u64> {
+    let text = text.to_ascii_lowercase();
+    let text = text.strip_suffix("ib").or(text.strip_suffix('b')).unwrap_or(&text);
+    let unit = ["k", "m", "g", "t"]
+        .iter()
+        .zip(1..)
+        .find_map(|(unit, power)| Some((text.strip_suffix(unit)?, power)));
+    let (digits, power) = unit.unwrap_or((text, 0));
+    let whole = digits.parse().ok().or_else(|| digits.parse::<f64>().ok().map(|number| number as u64))?;
+    Some(u64::saturating_mul(whole, 1 << (10 * power)))
 }

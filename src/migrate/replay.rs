@@ -9,7 +9,7 @@ use crate::disk::Disk;
 use crate::failure::{damaged, in_file, refused};
 use crate::files::{Batch, Family, Log, Manifest, Op, Write};
 use crate::logs::NeededLog;
-use esker::tools::KeyspaceParts;
+use esker::layers::KeyspaceParts;
 use esker::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -11,7 +11,7 @@ use crate::program;
 use crate::replay::Replay;
 use crate::tables::{Tables, rocksdb_in};
 use esker::env::{DirLock, Env, LocalEnv, LockMode};
-use esker::tools::KeyspaceParts;
+use esker::layers::KeyspaceParts;
 use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, Result};
 use esker_format_rocksdb::{RocksDbFormat, check_comparator};
 use esker_table::{TableError, TableFormat};

@@ -5,7 +5,7 @@ use crate::disk::{Disk, parent};
 use crate::engine::Engine;
 use crate::failure::{damaged, in_file, io, missing, refused};
 use crate::files::{Family, TableRecord};
-use esker::tools::TablePart;
+use esker::layers::TablePart;
 use esker::{MAX_KEY_LEN, Result};
 use esker_format_leveldb::LevelDbFormat;
 use esker_format_rocksdb::{RocksDbFormat, SEQNO_SHIFT, TableProperties, blob_file_len};

@@ -4,7 +4,7 @@
 use crate::lock;
 use crate::status::{Code, Result};
 use esker::Db;
-use esker::locks::Origin;
+use esker::layers::Origin;
 use esker::stats::Stats;
 use std::any::Any;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -2,7 +2,7 @@
 
 use crate::lock;
 use crate::status::Result;
-use esker::locks::Origin;
+use esker::layers::Origin;
 use esker::memory::Pool;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -43,15 +43,15 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine",
-        "entry fork hook job metrics sorted sync < error expiry operator pin < event fs memtable options < encryption < record \
+        "entry fork hook job metrics sorted sync < error expiry lock_order operator pin < event fs memtable options < encryption < record \
          workers < key_file manifest wal < batch < context image scrub tables < salvage < value_tables < read < compaction \
          < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
-         changes layers maintenance tools transaction < scope < typed",
+         changes maintenance tools transaction < layers scope < typed",
     ),
     (
         "src/engine/api",
-        "handle new_runs stats view < keyspace spilled < fetch hidden_writes ingest large snapshot writes < \
-         conditions db table_files < builder definitions ingest_batch ingest_files < in_memory reader",
+        "handle new_runs stats < keyspace spilled < fetch hidden_writes ingest large snapshot writes < \
+         db table_files < builder definitions ingest_batch ingest_files < in_memory reader",
     ),
     (
         "src/engine/background",
@@ -76,7 +76,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/context", "full_disk < health < store_context"),
     (
         "src/engine/encryption",
-        "secret < cipher+nonces < hex pages < master < keyring master_file < keys < table",
+        "nonces secret < cipher < hex pages < master < keyring master_file < keys < table",
     ),
     (
         "src/engine/fs",
@@ -89,7 +89,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/in_memory", "parts < usage < sizes < limit"),
     (
         "src/engine/keyspaces",
-        "activity claims estimates final_sizes min_end old_tables old_versions pace unreadable_tables < backlog < state < map",
+        "activity claims estimates final_sizes lent min_end old_tables old_versions pace unreadable_tables < backlog < state < map",
     ),
     (
         "src/engine/manifest",
@@ -100,9 +100,10 @@ const FLOORS: &[(&str, &str)] = &[
         "src/engine/memtable",
         "block < arena < bloom range_delete_index versions < range_deletes tree < cursor gaps inserter",
     ),
+    ("src/engine/layers", "assembly builder conditions db kept_files keyspace options view"),
     ("src/engine/maintenance", "compactions damaged keys scrubbing"),
     ("src/engine/operator", "built_in operands"),
-    ("src/engine/options", "chosen lent"),
+    ("src/engine/options", "chosen < keyspace"),
     (
         "src/engine/read",
         "bounds key_head point spare toll < chain_cache key_range level_cursor ttl_buckets < read_state source < get \
@@ -125,7 +126,7 @@ const FLOORS: &[(&str, &str)] = &[
         "admission new_files prefix_filter read_mode segment sharded table < pair_cache registry < block_cache table_file < shared_cache table_cache < level_view",
     ),
     ("src/engine/tables/segment", "index < salvage values < cursor < reader"),
-    ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
+    ("src/engine/tools", "checkpoint inspect table_writer < repair verify < backup"),
     (
         "src/engine/tools/backup",
         "bucket digest steady warning < checksums listing place < identity storage < archive notice pool reach < \
@@ -331,7 +332,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/resp", "parse < fuzz pipeline < connection < listener"),
     (
         "src/server/http",
-        "idle_timeout < client port recent room < call console < adopt checkpoint node_state permission < exposition < backup drain \
+        "idle_timeout < client port recent room < call console metrics_page < adopt checkpoint node_state permission < exposition < backup drain \
          key keyspace opening operator repair restore status < forget plan < routes",
     ),
     (

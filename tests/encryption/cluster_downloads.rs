@@ -1,9 +1,10 @@
 //! What the backup and the restore of a cluster download from a bucket, with and without a key.
 
 use crate::KEY;
-use esker::random::Random;
+use esker::layers::ClusterBackup;
+use esker::layers::random::Random;
 use esker::testing::SimEnv;
-use esker::tools::{BackupReport, BackupSource, Backups, ClusterBackup};
+use esker::tools::{BackupReport, BackupSource, Backups};
 use esker::{Builder, Db};
 use esker_tests::bucket::SimBucket;
 use std::fs;

@@ -2,7 +2,7 @@
 
 use crate::{DIR, builder, fill};
 use esker::encryption::MasterKey;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::SimEnv;
 use ring::{aead, hkdf};
 use std::fs::{self, File};

@@ -4,8 +4,8 @@
 use crate::repair::{
     LIFE, STORE, edit_of, open_plainly, remove, repair, without_both_manifests, without_manifest,
 };
+use esker::layers::random::Random;
 use esker::options::CompactionStrategy;
-use esker::random::Random;
 use esker::testing::{Fault, SimEnv};
 use esker::tools::RepairOptions;
 use esker::{Builder, Db, Keyspace, KeyspaceOptions};

@@ -1,7 +1,7 @@
 //! Repair of stores with a long random history, after one file was lost or damaged.
 
+use esker::layers::random::Random;
 use esker::options::CompactionStrategy;
-use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{RepairOptions, RepairReport};
 use esker::{Db, Durability, Error, KeyspaceOptions, Writable, WriteBatch, WriteOptions};

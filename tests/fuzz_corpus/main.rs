@@ -8,7 +8,7 @@
 mod message_memory;
 mod seeds;
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_tests::fuzz;
 use std::path::PathBuf;
 use std::sync::Mutex;

@@ -1,7 +1,7 @@
 //! The memory of a decoded message must not grow with the lengths that it claims.
 
 use crate::ALONE;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_cluster::message::encoding::testing::{KINDS, envelope};
 use esker_cluster::message::encoding::{decode, encode};
 use esker_table::codec::checksum::crc32c;

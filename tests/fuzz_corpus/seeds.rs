@@ -2,7 +2,7 @@
 //! operations from arbitrary bytes; messages between nodes from the generator of `esker-cluster`'s own tests.
 
 use esker::env::Env;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::{SimEnv, payloads};
 use esker::{Db, Durability, KeyspaceOptions, MIN_MEMORY_BUDGET, Writable, WriteBatch};
 use esker_cluster::causality::{Actor, Context, ContextKey, Dot};

@@ -151,7 +151,7 @@ fn scrubbing_and_verifying_stay_within_the_budget_whatever_they_find() {
         let options = KeyspaceOptions::new().format(esker::options::ByLevel::all(format.to_owned()));
         let builder = Db::builder().keyspace_defaults(options).background_threads(1);
         let db = builder.clone().memory_budget(512 << 20).open(dir.path()).unwrap();
-        let mut random = esker::random::Random::new(1);
+        let mut random = esker::layers::random::Random::new(1);
         (0..20_000).for_each(|i| db.put(key(i), random.bytes(1000)).unwrap());
         db.close().unwrap();
         let files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
@@ -192,7 +192,7 @@ fn giving_up_a_damaged_table_stays_within_the_budget() {
         let options = KeyspaceOptions::new().keep_unreadable(true);
         let builder = Db::builder().keyspace_defaults(options).background_threads(1);
         let db = builder.clone().memory_budget(512 << 20).open(dir.path()).unwrap();
-        let (mut random, pairs) = (esker::random::Random::new(1), BYTES / value_len);
+        let (mut random, pairs) = (esker::layers::random::Random::new(1), BYTES / value_len);
         db.ingest(|to| (0..pairs).try_for_each(|i| to.put(i.to_be_bytes(), random.bytes(value_len))))
             .unwrap();
         db.close().unwrap();
@@ -232,7 +232,7 @@ fn a_repair_of_a_damaged_table_stays_within_a_budget_that_is_smaller_than_the_ta
         let dir = tempfile::tempdir().unwrap();
         let options = KeyspaceOptions::new().format(esker::options::ByLevel::all(format.to_owned()));
         let db = Db::builder().keyspace_defaults(options).open(dir.path()).unwrap();
-        let mut random = esker::random::Random::new(1);
+        let mut random = esker::layers::random::Random::new(1);
         db.ingest(|to| (0..PAIRS).try_for_each(|i| to.put(i.to_be_bytes(), random.bytes(1000)))).unwrap();
         db.close().unwrap();
         let paths = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());

@@ -14,7 +14,7 @@ use crate::workload::KEYSPACE;
 use crate::world::World;
 use esker::Slice;
 use esker::env::Env as _;
-use esker::hooks::TableInfo;
+use esker::layers::TableInfo;
 use esker_cluster::Event;
 use esker_cluster::store::{Change, StoreOperation, StoreOutcome};
 use std::time::Duration;

@@ -5,7 +5,7 @@ use crate::linearizable::CHANGES;
 use crate::plan::{FOCUSES, Focus, Plan};
 use crate::seeds::{from_environment, run_all};
 use crate::{bad_tables, collections, hindrances, leases, linearizable, print, recovery, replay, rollbacks};
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::time::{Duration, Instant, SystemTime};
 
 const DEFAULT_SECONDS: u64 = 60;

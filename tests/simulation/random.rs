@@ -4,11 +4,11 @@ use std::time::Duration;
 
 /// The engine's generator, with the draws that schedules need.
 #[derive(Clone, Debug)]
-pub(crate) struct Random(esker::random::Random);
+pub(crate) struct Random(esker::layers::random::Random);
 
 impl Random {
     pub(crate) fn new(seed: u64) -> Random {
-        let mut random = Random(esker::random::Random::new(seed ^ 0x5bd1_e995_9d1c_a3e5));
+        let mut random = Random(esker::layers::random::Random::new(seed ^ 0x5bd1_e995_9d1c_a3e5));
         random.next();
         random
     }

@@ -3,8 +3,8 @@
 
 use esker::changes::ChangeKind;
 use esker::env::Env;
+use esker::layers::random::Random;
 use esker::options::{ByLevel, Compression};
-use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{InspectOptions, RepairOptions};
 use esker::{Db, Durability, KeyspaceOptions, Readable, Writable, WriteBatch};

@@ -2,8 +2,8 @@
 
 use crate::ordered_key as key;
 use esker::hooks::{CompactionFilter, FilterDecision};
+use esker::layers::random::Random;
 use esker::options::{ByLevel, CompactionStrategy, Compression};
-use esker::random::Random;
 use esker::stats::Event;
 use esker::testing::SimEnv;
 use esker::{Db, Error, KeyspaceOptions};

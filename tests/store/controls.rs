@@ -143,8 +143,7 @@ fn an_ingest_takes_deletes_operands_and_expiries() {
 #[test]
 fn closures_return_the_programs_own_error() {
     let db = Db::in_memory().unwrap();
-    let failures: [Result<(), Box<dyn std::error::Error>>; 3] = [
-        db.try_ingest(|writer| writer.put("a", "").map_err(Into::into).and(Err("mine".into()))).map(drop),
+    let failures: [Result<(), Box<dyn std::error::Error>>; 2] = [
         db.try_transaction(|tx| tx.put("a", "").map_err(Into::into).and(Err("mine".into()))),
         db.try_update::<&str, _>("a", |_| Err("mine".into())).map(drop),
     ];

@@ -2,7 +2,7 @@
 
 use super::key;
 use super::noise;
-use esker::hooks::{Fold, Folded, Shadow};
+use esker::layers::{Fold, Folded, Shadow};
 use esker::memory::Eviction;
 use esker::operator::{Append, Counter, MergeOperator};
 use esker::options::CompactionStrategy;

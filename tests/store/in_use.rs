@@ -1,8 +1,8 @@
 //! Reads shape the tree while writes go on. No store gets idle by its clock, so no rule for rest helps.
 
 use crate::{noise, ordered_key};
+use esker::layers::random::Random;
 use esker::options::TableIo;
-use esker::random::Random;
 use esker::stats::Event;
 use esker::testing::{Op, SimEnv};
 use esker::{Db, Durability, Slice, Writable as _, WriteBatch, WriteOptions};

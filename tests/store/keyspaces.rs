@@ -1,7 +1,8 @@
 //! Many keyspaces in one store share the fixed costs of a flush. A keyspace has the options that its program
 //! states.
 
-use esker::hooks::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
+use esker::hooks::{CompactionFilter, FilterDecision};
+use esker::layers::{Fold, Folded, Shadow};
 use esker::operator::Counter;
 use esker::options::CompactionStrategy;
 use esker::testing::{Op, SimEnv};
@@ -158,7 +159,7 @@ fn a_keyspace_takes_no_default_that_conflicts_with_its_own_options() {
             // A builder without the fold can only read.
             let db = builder.clone().read_only(run > 0 && own.fold.is_some()).open("/store").unwrap();
             let made = if run == 0 { db.create_keyspace("k", own.clone()) } else { db.keyspace("k") };
-            let options = made.unwrap().options().clone();
+            let options = made.unwrap().options();
             assert_eq!(options.ttl, own.ttl);
             assert!(options.collector.is_none() && (options.fold.is_none() || own.fold.is_some()));
         }

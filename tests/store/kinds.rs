@@ -1,7 +1,7 @@
 //! Features for a higher layer that creates keyspaces by a rule: options that are chosen by name, the
 //! recorded kind of a keyspace, and barriers that wait for earlier writes.
 
-use esker::hooks::{Fold, Folded, Shadow};
+use esker::layers::{Fold, Folded, Shadow};
 use esker::testing::{CrashMode, SimEnv};
 use esker::{Db, Durability, Error, KeyspaceOptions};
 use std::sync::Arc;

@@ -3,9 +3,9 @@
 
 use esker::env::Env;
 use esker::hooks::{CompactionFilter, FilterDecision};
+use esker::layers::random::Random;
 use esker::operator::Append;
 use esker::options::{ByLevel, CompactionStrategy, Compression};
-use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{Backups, RepairOptions};
 use esker::{Db, Error, KeyspaceOptions, ReadOptions, Readable};

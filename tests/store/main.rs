@@ -43,7 +43,7 @@ mod transactions;
 mod typed;
 mod whole_keyspace;
 
-use esker::hooks::View;
+use esker::layers::View;
 use esker::options::{ByLevel, CompactionStrategy, Compression, TableIo};
 use esker::stats::Event;
 use esker::{
@@ -436,8 +436,8 @@ fn a_range_delete_over_much_of_a_memtable_does_not_share_it() {
 fn everything_goes_to_other_threads() {
     fn both<T: Send + Sync>() {}
     both::<(Db, esker::Keyspace, esker::Builder, KeyspaceOptions, WriteBatch)>();
-    both::<(esker::WriteOptions, ReadOptions, esker::Commit, esker::Snapshot, esker::hooks::View)>();
-    both::<(esker::Cursor, esker::Range, esker::hooks::Unflushed, esker::Slice, Error)>();
+    both::<(esker::WriteOptions, ReadOptions, esker::Commit, esker::Snapshot, esker::layers::View)>();
+    both::<(esker::Cursor, esker::Range, esker::layers::Unflushed, esker::Slice, Error)>();
     both::<(esker::stats::Stats, esker::tools::VerifyReport, esker::tools::RepairReport, esker::stats::Event)>(
     );
 }

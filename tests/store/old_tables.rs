@@ -1,6 +1,6 @@
 //! Tables that are older than the collector of their keyspace are rewritten once, in the background.
 
-use esker::hooks::{Collector, CollectorFactory};
+use esker::layers::{Collector, CollectorFactory};
 use esker::options::CompactionStrategy;
 use esker::testing::SimEnv;
 use esker::{Db, KeyspaceOptions};

@@ -59,8 +59,8 @@ fn open(env: &SimEnv, format: &Arc<Own>) -> esker::Result<Db> {
 fn a_format_writes_exactly_the_keyspaces_that_choose_it() {
     for name in ["dict", "leveldb", "rocksdb", "mine"] {
         for id in [3, 4, 5, 77_000] {
-            let (env, format, mut options) = (SimEnv::new(), own(name, id, true), KeyspaceOptions::new());
-            options.format = ByLevel::all(name.to_owned());
+            let (env, format) = (SimEnv::new(), own(name, id, true));
+            let options = KeyspaceOptions::new().format(ByLevel::all(name.to_owned()));
             let db = open(&env, &format).unwrap();
             db.create_keyspace("chosen", options).unwrap().put("k", [1; 9000]).unwrap();
             db.put("k", [2; 9000]).and(db.flush()).and(db.close()).unwrap();

@@ -2,9 +2,8 @@
 //! on a background thread. It must also go on, because the data that caused a panic is still there at the
 //! next opening.
 
-use esker::hooks::{
-    Collector, CollectorFactory, CompactionFilter, EntryCount, FilterDecision, Fold, Folded, Shadow,
-};
+use esker::hooks::{CompactionFilter, FilterDecision};
+use esker::layers::{Collector, CollectorFactory, EntryCount, Fold, Folded, Shadow};
 use esker::operator::{Append, MergeOperator};
 use esker::stats::Event;
 use esker::testing::SimEnv;

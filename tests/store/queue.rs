@@ -1,7 +1,7 @@
 //! Queues, stacks and caches: deleted entries must not slow down later reads. The tests count the deleted
 //! entries that reads step over.
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::SimEnv;
 use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;

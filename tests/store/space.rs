@@ -1,8 +1,8 @@
 //! An idle store frees the space of deleted data, and then writes nothing more. The clock is simulated.
 
 use esker::env::Background;
+use esker::layers::random::Random;
 use esker::options::CompactionStrategy;
-use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Typed keyspaces: the order of keys, ranges over their first parts, and what happens with wrong types.
 
+use esker::layers::random::Random;
 use esker::operator::{Append, CheckedCounter, Counter, MergeOperator, Set};
-use esker::random::Random;
 use esker::typed::{AsKey, Json, Key, Numeric, TypedChange, Value};
 use esker::{Db, Durability, Error, KeyspaceOptions, Readable, Typed, WriteBatch};
 use std::cmp::{Ordering, Reverse};

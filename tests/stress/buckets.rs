@@ -4,7 +4,7 @@
 
 use crate::campaign::Campaign;
 use esker::env::{Background, Env};
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{Backups, ContinuousOptions, Until};
 use esker::{Builder, Db, Error, MIN_MEMORY_BUDGET};

@@ -2,7 +2,7 @@
 //! call has the same number in every run.
 
 use crate::campaign::{Campaign, check};
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::{CrashMode, Fault};
 use esker_test_depth::by_depth;
 use esker_tests::op::{Case, Failure, Op, Reopen, Trouble};

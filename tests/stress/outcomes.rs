@@ -10,7 +10,7 @@
 
 use crate::campaign::Campaign;
 use esker::env::Background;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Atomic, Builder, Db, Durability, Error, Readable, Writable, WriteBatch, WriteOptions};
 use esker_tests::block_on;

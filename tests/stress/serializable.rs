@@ -4,7 +4,7 @@
 //! test.
 
 use esker::env::Background;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::{CrashMode, SimEnv};
 use esker::{Db, Durability, Keyspace, Readable, Slice, Transaction, TransactionOptions, Writable};
 use esker_test_depth::by_depth;

@@ -8,8 +8,8 @@
 //! and differences between two reads of one snapshot.
 
 use esker::env::{Background, Env, LocalEnv};
+use esker::layers::random::Random;
 use esker::options::{CompactionStrategy, TableIo};
-use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{Backups, ContinuousOptions, Until};
 use esker::{

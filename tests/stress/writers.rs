@@ -7,8 +7,8 @@
 
 use crate::campaign::Campaign;
 use esker::env::Background;
+use esker::layers::random::Random;
 use esker::options::Recovery;
-use esker::random::Random;
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Builder, Db, Durability, WriteBatch, WriteOptions};
 use esker_tests::tally::Tally;

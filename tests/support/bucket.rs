@@ -1,7 +1,7 @@
 //! [`SimBucket`]: a bucket in memory that fails, repeats, delays and throttles requests, and cuts listings.
 
 use esker::env::Env;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{BackupPlace, Bucket, BucketEntry};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,7 +2,7 @@
 //! table, so that tests can compare a table with the model.
 
 use crate::hooks::Carried;
-use esker::hooks::{Collector, CollectorFactory};
+use esker::layers::{Collector, CollectorFactory};
 
 /// The name of the collector.
 pub const NAME: &str = "everything";

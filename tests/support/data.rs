@@ -1,7 +1,7 @@
 //! Keys, values, ranges and writes. No two drawn values are equal, except empty ones. So a wrong result shows
 //! from which moment it is.
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::fmt;
 use std::ops::Bound;
 use std::sync::{Arc, LazyLock};

@@ -10,7 +10,7 @@ use crate::op::{
     At, Case, Failure, Family, How, Load, Move, Op, Reopen, Route, Then, Trouble, Update, Waits,
 };
 use crate::settings::{KeyspaceChoice, StoreChoice};
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::{CrashMode, Fault};
 use esker::{MAX_KEY_LEN, MIN_MEMORY_BUDGET};
 use std::ops::Bound;

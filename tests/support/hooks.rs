@@ -2,7 +2,8 @@
 //! others. [`Carry`] is a fold: the newest version of a key carries the digests of the versions that it
 //! hides.
 
-use esker::hooks::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
+use esker::hooks::{CompactionFilter, FilterDecision};
+use esker::layers::{Fold, Folded, Shadow};
 use esker_table::codec::checksum::crc32c;
 
 /// The beginning of a replaced value.

@@ -23,7 +23,7 @@ pub type Files = Vec<(String, Vec<u8>)>;
 
 /// The pairs of the sample in the order of their writes. All but the last [`LOGGED`] are in tables.
 static PAIRS: LazyLock<Vec<(Vec<u8>, Vec<u8>)>> = LazyLock::new(|| {
-    let mut random = esker::random::Random::new(1);
+    let mut random = esker::layers::random::Random::new(1);
     let pair = |number: usize| {
         (format!("key {number:03}").into_bytes(), random.bytes(if number == 7 { 9000 } else { 150 }))
     };

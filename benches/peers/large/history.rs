@@ -1,7 +1,7 @@
 //! [`History`]: the writes of the load. The last write of each pair follows from its number, so checks need
 //! no memory.
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_tools::bench::choice::mix;
 use std::ops::Range;
 

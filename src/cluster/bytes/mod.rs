@@ -7,4 +7,4 @@ mod reader;
 mod writer;
 
 pub(crate) use reader::Reader;
-pub(crate) use writer::{Writer, append_checksum, put_varint};
+pub(crate) use writer::{Writer, append_checksum};

@@ -1,14 +1,7 @@
 //! [`Writer`]: appends the parts that [`Reader`](super::Reader) decodes.
 
 use crate::id::NodeId;
-
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
+use esker::layers::varint;
 
 /// Appends the checksum of everything from `start` on.
 pub(crate) fn append_checksum(out: &mut Vec<u8>, start: usize) {
@@ -47,7 +40,7 @@ impl<'a> Writer<'a> {
     }
 
     pub(crate) fn varint(&mut self, number: impl Into<u64>) {
-        put_varint(self.out, number.into());
+        varint::put(self.out, number.into());
     }
 
     pub(crate) fn len(&mut self, len: usize) {

@@ -104,7 +104,7 @@ impl Context {
 
     /// Returns this context for a write with another purpose.
     #[must_use]
-    pub fn with_purpose(self, purpose: Purpose) -> Context {
+    pub(crate) fn with_purpose(self, purpose: Purpose) -> Context {
         Context { purpose, ..self }
     }
 
@@ -119,7 +119,7 @@ impl Context {
     }
 
     /// The siblings that the clock covers but the client has not seen.
-    pub fn exceptions(&self) -> &[Dot] {
+    pub(crate) fn exceptions(&self) -> &[Dot] {
         &self.exceptions
     }
 

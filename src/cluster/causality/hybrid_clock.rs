@@ -38,12 +38,12 @@ pub struct HybridClock {
 impl HybridClock {
     /// Creates a clock that continues above `lease`. A restarted store does not know its last counter, only
     /// that it issued none above `lease`.
-    pub fn resumed(lease: u64) -> HybridClock {
+    pub(crate) fn resumed(lease: u64) -> HybridClock {
         HybridClock { last: lease, lease }
     }
 
     /// The last counter that was issued, or the lease that the clock was resumed from.
-    pub fn last(&self) -> u64 {
+    pub(crate) fn last(&self) -> u64 {
         self.last
     }
 
@@ -59,7 +59,7 @@ impl HybridClock {
     }
 
     /// Returns the counter that [`next`](HybridClock::next) would issue if the lease allowed it.
-    pub fn peek(&self, wall_millis: u64, floor: u64) -> u64 {
+    pub(crate) fn peek(&self, wall_millis: u64, floor: u64) -> u64 {
         let wall = wall_millis.min(u64::MAX >> MILLIS_SHIFT) << MILLIS_SHIFT;
         wall.max(self.last.saturating_add(1)).max(floor.saturating_add(1))
     }
@@ -67,7 +67,7 @@ impl HybridClock {
     /// Returns the lease to store before `counter` is issued. The lease is a little above `counter`, so that
     /// the store seldom has to write a new lease. The margin is small, because after a crash the clock starts
     /// at the lease, which is ahead of the wall clock.
-    pub fn lease_for(counter: u64) -> u64 {
+    pub(crate) fn lease_for(counter: u64) -> u64 {
         counter.saturating_add(LEASE_MILLIS << MILLIS_SHIFT)
     }
 

@@ -60,7 +60,7 @@ impl Periods {
     }
 
     /// The highest counter that a write from before the period can have. 0 for period 0.
-    pub fn watermark(self, period: Period) -> u64 {
+    pub(crate) fn watermark(self, period: Period) -> u64 {
         (self.begin_of(period) << MILLIS_SHIFT).saturating_sub(1)
     }
 

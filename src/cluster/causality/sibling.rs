@@ -65,7 +65,7 @@ impl Sibling {
     }
 
     /// Whether it is a tombstone.
-    pub fn is_tombstone(&self) -> bool {
+    pub(crate) fn is_tombstone(&self) -> bool {
         matches!(self.content, Content::Tombstone)
     }
 
@@ -86,7 +86,7 @@ impl Sibling {
     }
 
     /// Returns whether the sibling is a value that has expired at the time `wall_millis`.
-    pub fn has_expired(&self, wall_millis: u64) -> bool {
+    pub(crate) fn has_expired(&self, wall_millis: u64) -> bool {
         self.expires_at.is_some_and(|end| end <= wall_millis)
     }
 

@@ -68,7 +68,7 @@ impl SiblingSet {
     }
 
     /// Returns each sibling's dot and mutable content, so that the caller can load the bytes of the values.
-    pub fn siblings_mut(&mut self) -> impl Iterator<Item = (Dot, &mut Content)> {
+    pub(crate) fn siblings_mut(&mut self) -> impl Iterator<Item = (Dot, &mut Content)> {
         self.siblings.iter_mut().map(|sibling| (sibling.dot, &mut sibling.content))
     }
 
@@ -107,7 +107,7 @@ impl SiblingSet {
     /// either, if there is one. The set must not accept a write with such a context. Its clock would then
     /// cover the unknown write although the set lacks its value. Joins would treat that value as replaced,
     /// and drop it on every replica.
-    pub fn unknown_to(&self, seen: &Context) -> Option<Dot> {
+    pub(crate) fn unknown_to(&self, seen: &Context) -> Option<Dot> {
         seen.exceptions().iter().copied().find(|&dot| !self.clock.covers(dot))
     }
 
@@ -188,7 +188,8 @@ impl SiblingSet {
     /// kept. Returns how many entries were dropped.
     ///
     /// Only the coordinator of a write may truncate. If joins did, their result would depend on their order.
-    pub fn truncate_clock(&mut self, limit: usize) -> usize {
+    #[cfg(test)]
+    pub(crate) fn truncate_clock(&mut self, limit: usize) -> usize {
         self.shorten_clock(limit, |_| true)
     }
 
@@ -200,7 +201,7 @@ impl SiblingSet {
     }
 
     /// The highest counter of this actor that is known.
-    pub fn counter(&self, actor: Actor) -> u64 {
+    pub(crate) fn counter(&self, actor: Actor) -> u64 {
         self.clock.counter(actor)
     }
 }

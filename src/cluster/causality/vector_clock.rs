@@ -45,7 +45,7 @@ impl VectorClock {
     }
 
     /// The highest counter of this actor that the clock covers, or 0.
-    pub fn counter(&self, actor: Actor) -> u64 {
+    pub(crate) fn counter(&self, actor: Actor) -> u64 {
         self.entry(actor).max(self.watermark())
     }
 
@@ -122,7 +122,7 @@ impl VectorClock {
     ///
     /// Unknown writes never count as known afterwards. But replaced writes of a dropped actor may count as
     /// concurrent, and so come back.
-    pub fn truncate(&mut self, limit: usize, keep: impl Fn(Actor) -> bool) -> usize {
+    pub(crate) fn truncate(&mut self, limit: usize, keep: impl Fn(Actor) -> bool) -> usize {
         let before = self.entries.len();
         while self.entries.len() > limit {
             let may_go = |dot: &&Dot| dot.actor != EVERY_ACTOR && !keep(dot.actor);

@@ -69,7 +69,7 @@ impl Group {
 
 /// Whether `key` names a journal, a group's hidden record of an atomic change. Clients cannot use such keys
 /// in linearizable keyspaces, and scans skip them.
-pub fn is_journal(key: &[u8]) -> bool {
+pub(crate) fn is_journal(key: &[u8]) -> bool {
     key.ends_with(JOURNAL) && hash_tag(key).is_some_and(|tag| 1 + tag.len() + JOURNAL.len() == key.len())
 }
 

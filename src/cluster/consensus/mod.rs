@@ -40,7 +40,8 @@ mod tally;
 
 pub use ballot::Ballot;
 pub(crate) use ballot::{has_voted, is_of_ballot, vote_for, without_vote};
-pub use group::{Group, MAX_KEYS, is_bookkeeping, is_journal};
+pub(crate) use group::is_journal;
+pub use group::{Group, MAX_KEYS, is_bookkeeping};
 pub(crate) use promises::Promises;
 pub(crate) use tally::Tally;
 

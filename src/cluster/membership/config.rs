@@ -52,7 +52,7 @@ impl GossipConfig {
     ///
     /// # Errors
     /// Returns the first rule that is broken.
-    pub fn check(&self) -> Result<(), SetupError> {
+    pub(crate) fn check(&self) -> Result<(), SetupError> {
         let wrong = if self.interval.is_zero() {
             "the gossip interval must not be zero"
         } else if self.fanout == 0 {

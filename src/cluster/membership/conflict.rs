@@ -109,10 +109,12 @@ impl Conflicts {
         self.duplicates.values().filter(lately).map(|(duplicate, _)| duplicate.clone())
     }
 
+    #[cfg(test)]
     pub(super) fn all(&self) -> impl Iterator<Item = &Conflict> {
         self.found.values()
     }
 
+    #[cfg(test)]
     pub(super) fn get(&self, id: NodeId) -> Option<&Conflict> {
         self.found.get(&id)
     }

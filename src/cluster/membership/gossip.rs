@@ -70,7 +70,7 @@ pub struct Entry {
 
 impl Entry {
     /// The generation and the heartbeat. The greater pair is the newer entry.
-    pub fn version(&self) -> (u64, u64) {
+    pub(crate) fn version(&self) -> (u64, u64) {
         (self.info.generation, self.heartbeat)
     }
 }

@@ -59,7 +59,7 @@ impl Default for Status {
 
 impl MemberInfo {
     /// Whether `other` can come from the same generation of the same node.
-    pub fn same_life(&self, other: &MemberInfo) -> bool {
+    pub(crate) fn same_life(&self, other: &MemberInfo) -> bool {
         self.id == other.id
             && self.generation == other.generation
             && self.incarnation == other.incarnation

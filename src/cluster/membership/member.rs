@@ -70,27 +70,29 @@ impl Member {
     }
 
     /// The member's description of itself.
-    pub fn info(&self) -> &MemberInfo {
+    pub(crate) fn info(&self) -> &MemberInfo {
         &self.info
     }
 
     /// Its newest known heartbeat.
-    pub fn heartbeat(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn heartbeat(&self) -> u64 {
         self.heartbeat
     }
 
     /// When that heartbeat arrived, on this node's monotonic clock.
-    pub fn advanced_at(&self) -> Duration {
+    #[cfg(test)]
+    pub(crate) fn advanced_at(&self) -> Duration {
         self.advanced_at
     }
 
     /// Whether it is alive.
-    pub fn liveness(&self) -> Liveness {
+    pub(crate) fn liveness(&self) -> Liveness {
         self.liveness
     }
 
     /// Its wall clock minus this node's, in milliseconds. `None` until it has sent gossip to this node.
-    pub fn skew_ms(&self) -> Option<i64> {
+    pub(crate) fn skew_ms(&self) -> Option<i64> {
         self.skew.ms()
     }
 

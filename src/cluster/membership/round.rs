@@ -12,7 +12,12 @@ use std::time::Duration;
 impl Membership {
     /// Does everything that is due at `now` and adds messages to `out`. May be called at any time, but not
     /// later than [`Membership::next_wake`] says.
-    pub fn tick(&mut self, now: Duration, wall_ms: u64, out: &mut Vec<(Target, Gossip)>) -> Vec<Change> {
+    pub(crate) fn tick(
+        &mut self,
+        now: Duration,
+        wall_ms: u64,
+        out: &mut Vec<(Target, Gossip)>,
+    ) -> Vec<Change> {
         let mut changes = Vec::new();
         let suspect_after = self.config.suspect_after;
         if now.saturating_sub(self.last_tick) > suspect_after / 2 {
@@ -83,7 +88,7 @@ impl Membership {
     }
 
     /// Sends this node's own entry to every member that is not down, without waiting for the next round.
-    pub fn tell_all(&mut self, now: Duration, wall_ms: u64, out: &mut Vec<(Target, Gossip)>) {
+    pub(crate) fn tell_all(&mut self, now: Duration, wall_ms: u64, out: &mut Vec<(Target, Gossip)>) {
         self.me.heartbeat += 1;
         self.me.advanced_at = now;
         // Marked as an answer, so that nobody answers: a node that stops has nothing to learn.

@@ -101,18 +101,14 @@ impl Membership {
         })
     }
 
-    /// The cluster of this node.
-    pub fn cluster(&self) -> u128 {
-        self.cluster
-    }
-
     /// This node's description of itself.
-    pub fn me(&self) -> &MemberInfo {
+    pub(crate) fn me(&self) -> &MemberInfo {
         &self.me.info
     }
 
     /// All known members including this node, by id.
-    pub fn members(&self) -> impl Iterator<Item = &Member> {
+    #[cfg(test)]
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
         let me = self.me.info.id;
         let before = self.members.range(..me).map(|(_, member)| member);
         let after = self.members.range(me..).map(|(_, member)| member);
@@ -120,45 +116,47 @@ impl Membership {
     }
 
     /// What this node knows of a member.
-    pub fn member(&self, id: NodeId) -> Option<&Member> {
+    pub(crate) fn member(&self, id: NodeId) -> Option<&Member> {
         if id == self.me.info.id { Some(&self.me) } else { self.members.get(&id) }
     }
 
     /// A member's description of itself.
-    pub fn info(&self, id: NodeId) -> Option<&MemberInfo> {
+    pub(crate) fn info(&self, id: NodeId) -> Option<&MemberInfo> {
         self.member(id).map(Member::info)
     }
 
     /// The state of a member. `None` if this node has not heard of it yet, or has removed it. A permanent
     /// member without news counts as down after a while.
-    pub fn liveness(&self, id: NodeId) -> Option<Liveness> {
+    pub(crate) fn liveness(&self, id: NodeId) -> Option<Liveness> {
         let is_missing = || self.unheard.get(&id).is_some_and(|unheard| unheard.is_down);
         self.member(id).map(Member::liveness).or_else(|| is_missing().then_some(Liveness::Down))
     }
 
     /// Whether a member is known and alive. This node always is.
-    pub fn alive(&self, id: NodeId) -> bool {
+    pub(crate) fn alive(&self, id: NodeId) -> bool {
         self.liveness(id) == Some(Liveness::Alive)
     }
 
     /// The number of members in this state, including this node.
-    pub fn count(&self, liveness: Liveness) -> usize {
+    #[cfg(test)]
+    pub(crate) fn count(&self, liveness: Liveness) -> usize {
         self.members().filter(|member| member.liveness == liveness).count()
     }
 
     /// A member's wall clock minus this node's, in milliseconds. `None` until the member has sent gossip to
     /// this node.
-    pub fn skew_ms(&self, id: NodeId) -> Option<i64> {
+    pub(crate) fn skew_ms(&self, id: NodeId) -> Option<i64> {
         self.member(id).and_then(Member::skew_ms)
     }
 
     /// Returns the seeds: the peer addresses that this node contacts first.
-    pub fn seeds(&self) -> &[String] {
+    #[cfg(test)]
+    pub(crate) fn seeds(&self) -> &[String] {
         &self.config.seeds
     }
 
     /// Adds a seed address.
-    pub fn add_seed(&mut self, address: String) {
+    pub(crate) fn add_seed(&mut self, address: String) {
         if !self.config.seeds.contains(&address) {
             self.config.seeds.push(address);
         }
@@ -166,7 +164,7 @@ impl Membership {
 
     /// Sets the permanent members: those in the cluster state. They are never removed, however long they are
     /// silent. News of them is expected from `now` on.
-    pub fn set_permanent(&mut self, ring: &[NodeId], now: Duration) {
+    pub(crate) fn set_permanent(&mut self, ring: &[NodeId], now: Duration) {
         self.permanent = ring.iter().copied().collect_tree();
         self.unheard.retain(|id, _| self.permanent.contains(id));
         for id in ring.iter().filter(|id| **id != self.me.info.id && !self.members.contains_key(id)) {
@@ -175,7 +173,7 @@ impl Membership {
     }
 
     /// Changes this node's status. Other nodes learn it in the next rounds.
-    pub fn update_me(&mut self, change: impl FnOnce(&mut Status)) {
+    pub(crate) fn update_me(&mut self, change: impl FnOnce(&mut Status)) {
         let mut status = self.me.info.status;
         change(&mut status);
         if status != self.me.info.status {
@@ -187,7 +185,7 @@ impl Membership {
     /// Starts a new generation without a restart, for a node whose data directory turns out to be an old
     /// copy. `generation` must be higher than both the current generation and any that other nodes remember.
     /// Otherwise returns false and changes nothing.
-    pub fn renew(&mut self, generation: u64, incarnation: u64) -> bool {
+    pub(crate) fn renew(&mut self, generation: u64, incarnation: u64) -> bool {
         let remembered = self.remembered().map_or(0, |info| info.generation);
         if generation <= self.me.info.generation.max(remembered) {
             return false;
@@ -203,33 +201,33 @@ impl Membership {
     /// Returns the newest description that other nodes have under this node's id, and that this process did
     /// not send. If its generation is at least this node's, then either this node started from an older copy
     /// of its directory, or another node runs on a copy.
-    pub fn remembered(&self) -> Option<&MemberInfo> {
+    pub(crate) fn remembered(&self) -> Option<&MemberInfo> {
         self.remembered.as_ref().map(|entry| &*entry.info)
     }
 
     /// The highest known mark of a member's store, or 0.
-    pub fn mark(&self, id: NodeId) -> u64 {
+    pub(crate) fn mark(&self, id: NodeId) -> u64 {
         self.marks.get(&id).copied().unwrap_or(0)
     }
 
     /// Records the mark of a member's store. A mark never decreases.
-    pub fn note_mark(&mut self, id: NodeId, number: u64) {
+    pub(crate) fn note_mark(&mut self, id: NodeId, number: u64) {
         let mark = self.marks.entry(id).or_default();
         *mark = number.max(*mark);
     }
 
     /// All marks, by id, for gossip and for the store.
-    pub fn all_marks(&self) -> Vec<(NodeId, u64)> {
+    pub(crate) fn all_marks(&self) -> Vec<(NodeId, u64)> {
         self.marks.iter().map(|(id, number)| (*id, *number)).collect()
     }
 
     /// Sets this node's [`Note`], which its next gossip messages carry.
-    pub fn tell(&mut self, note: Note) {
+    pub(crate) fn tell(&mut self, note: Note) {
         self.my_note = note;
     }
 
     /// The note of a member, once it has sent gossip to this node.
-    pub fn note(&self, id: NodeId) -> Option<Note> {
+    pub(crate) fn note(&self, id: NodeId) -> Option<Note> {
         self.notes.get(&id).copied()
     }
 
@@ -239,23 +237,26 @@ impl Membership {
     }
 
     /// The conflicts that were found and not cleared, by id.
-    pub fn conflicts(&self) -> impl Iterator<Item = &Conflict> {
+    #[cfg(test)]
+    pub(crate) fn conflicts(&self) -> impl Iterator<Item = &Conflict> {
         self.conflicts.all()
     }
 
     /// The conflict of an id.
-    pub fn conflict(&self, id: NodeId) -> Option<&Conflict> {
+    #[cfg(test)]
+    pub(crate) fn conflict(&self, id: NodeId) -> Option<&Conflict> {
         self.conflicts.get(id)
     }
 
     /// Forgets the conflict for `id` after it has been handled. If the conflict persists, it is detected
     /// again.
-    pub fn clear_conflict(&mut self, id: NodeId) {
+    #[cfg(test)]
+    pub(crate) fn clear_conflict(&mut self, id: NodeId) {
         self.conflicts.clear(id);
     }
 
     /// How long the driver may wait before it calls [`Membership::tick`] again.
-    pub fn next_wake(&self, now: Duration) -> Duration {
+    pub(crate) fn next_wake(&self, now: Duration) -> Duration {
         let round = self.next_round.saturating_sub(now);
         let suspect_after = self.config.suspect_after;
         let silence = self

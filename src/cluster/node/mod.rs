@@ -179,11 +179,6 @@ impl Node {
         self.identity.stored.node
     }
 
-    /// The settings of this node.
-    pub fn config(&self) -> &NodeConfig {
-        &self.cluster.config
-    }
-
     /// Whether this node coordinates no request, neither from a client nor from another node.
     pub fn is_idle(&self) -> bool {
         self.data.coordinator.open() == 0 && self.queue.is_empty()

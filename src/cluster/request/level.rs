@@ -135,30 +135,30 @@ impl Quota {
     }
 
     /// Returns a quota that requires both `self` and `other`.
-    pub fn and(self, other: Quota) -> Quota {
+    pub(crate) fn and(self, other: Quota) -> Quota {
         Quota { also: Some(Box::new(other)), ..self }
     }
 
     /// The number of replicas that are needed. If [two quotas](Quota::and) must be met, the higher number is
     /// returned.
-    pub fn need(&self) -> usize {
+    pub(crate) fn need(&self) -> usize {
         self.also.as_ref().map_or(self.total, |also| self.total.max(also.need()))
     }
 
     /// Whether this replica counts.
-    pub fn counts(&self, node: NodeId) -> bool {
+    pub(crate) fn counts(&self, node: NodeId) -> bool {
         self.counted.contains(&node) || self.also.as_ref().is_some_and(|also| also.counts(node))
     }
 
     /// How many of these nodes count. If [two quotas](Quota::and) must be met, they may count different
     /// nodes. The lower number is returned.
-    pub fn have(&self, nodes: &[NodeId]) -> usize {
+    pub(crate) fn have(&self, nodes: &[NodeId]) -> usize {
         let have = nodes.iter().filter(|node| self.counted.contains(node)).count();
         self.also.as_ref().map_or(have, |also| have.min(also.have(nodes)))
     }
 
     /// Whether these nodes suffice.
-    pub fn is_met(&self, nodes: &[NodeId]) -> bool {
+    pub(crate) fn is_met(&self, nodes: &[NodeId]) -> bool {
         let have = |members: &[NodeId]| members.iter().filter(|node| nodes.contains(node)).count();
         have(&self.counted) >= self.total
             && self.by_dc.iter().all(|(members, need)| have(members) >= *need)
@@ -185,7 +185,7 @@ impl Quota {
 
     /// Chooses the fewest replicas that meet the quota. `preferred` lists the candidates, best first. With
     /// [two quotas](Quota::and), the result may have a few more replicas than necessary.
-    pub fn choose(&self, preferred: &[NodeId]) -> Vec<NodeId> {
+    pub(crate) fn choose(&self, preferred: &[NodeId]) -> Vec<NodeId> {
         if let Some(also) = &self.also {
             // The two quotas differ in few replicas. So taking replicas in order until both are met is nearly
             // the best choice.

@@ -27,7 +27,7 @@ impl Ring {
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
-    pub fn with_last(&self, member: RingMember) -> Result<Ring, RingError> {
+    pub(crate) fn with_last(&self, member: RingMember) -> Result<Ring, RingError> {
         let (id, mut members) = (member.id, self.members.clone());
         members.push(member);
         let mut ring = Ring::place(self.partitions, self.asked, &members, None)?;
@@ -44,7 +44,7 @@ impl Ring {
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
-    pub fn with_share(&self, member: RingMember) -> Result<Ring, RingError> {
+    pub(crate) fn with_share(&self, member: RingMember) -> Result<Ring, RingError> {
         let mut members = self.members.clone();
         members.push(member.clone());
         let balanced = Ring::place(self.partitions, self.asked, &members, Some(self))?;
@@ -76,7 +76,7 @@ impl Ring {
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
-    pub fn without(&self, id: NodeId) -> Result<Ring, RingError> {
+    pub(crate) fn without(&self, id: NodeId) -> Result<Ring, RingError> {
         let members: Vec<RingMember> =
             self.members.iter().filter(|member| member.id != id).cloned().collect();
         let balanced = Ring::place(self.partitions, self.asked, &members, Some(self))?;
@@ -131,7 +131,7 @@ impl Ring {
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
-    pub fn with_replicas(&self, replicas: usize) -> Result<Ring, RingError> {
+    pub(crate) fn with_replicas(&self, replicas: usize) -> Result<Ring, RingError> {
         let balanced = Ring::place(self.partitions, replicas, &self.members, Some(self))?;
         let mut ring = balanced.clone();
         ring.places = (0..self.partitions)

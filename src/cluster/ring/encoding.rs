@@ -35,7 +35,7 @@ const SMALL: usize = 256;
 
 impl Ring {
     /// Appends the encoding of the ring, which is described in `encoding.rs`.
-    pub fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(&MAGIC);
         out.push(VERSION);
@@ -62,7 +62,7 @@ impl Ring {
     ///
     /// # Errors
     /// Fails if the bytes are damaged, or were written by a newer version.
-    pub fn decode(bytes: &[u8]) -> Result<Ring, RingError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Ring, RingError> {
         let mut rest = Reader::new(bytes);
         if rest.array().ok_or(CUT)? != MAGIC {
             return Err(damaged("they do not begin as one does"));

@@ -53,12 +53,13 @@ impl Ring {
     }
 
     /// The number of replicas of every partition.
-    pub fn replicas(&self) -> usize {
+    pub(crate) fn replicas(&self) -> usize {
         self.asked.min(self.members.len())
     }
 
     /// The requested number of replicas. It is greater than the actual one while there are too few members.
-    pub fn replicas_asked(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn replicas_asked(&self) -> usize {
         self.asked
     }
 
@@ -68,7 +69,7 @@ impl Ring {
     }
 
     /// The member with this id.
-    pub fn member(&self, id: NodeId) -> Option<&RingMember> {
+    pub(crate) fn member(&self, id: NodeId) -> Option<&RingMember> {
         self.index_of(id).map(|at| &self.members[at])
     }
 
@@ -79,17 +80,20 @@ impl Ring {
     }
 
     /// The first token of a partition.
-    pub fn first_token(&self, p: Partition) -> Token {
+    #[cfg(test)]
+    pub(crate) fn first_token(&self, p: Partition) -> Token {
         let bits = self.partitions.trailing_zeros();
         Token(u64::from(p.0).checked_shl(u64::BITS - bits).unwrap_or(0))
     }
 
     /// The last token of a partition, which belongs to it.
-    pub fn last_token(&self, p: Partition) -> Token {
+    #[cfg(test)]
+    pub(crate) fn last_token(&self, p: Partition) -> Token {
         Token(self.first_token(p).0 | self.width_less_one())
     }
 
     /// The number of tokens in a partition, minus one. (A single partition has 2^64 of them.)
+    #[cfg(test)]
     fn width_less_one(&self) -> u64 {
         u64::MAX >> self.partitions.trailing_zeros()
     }
@@ -109,7 +113,7 @@ impl Ring {
     /// The members that are not replicas of a partition, in the order in which they act as fallbacks. The
     /// order differs between partitions, so that the load of an absent node is spread. Members with a higher
     /// weight tend to come earlier.
-    pub fn fallbacks(&self, p: Partition) -> impl Iterator<Item = NodeId> + '_ {
+    pub(crate) fn fallbacks(&self, p: Partition) -> impl Iterator<Item = NodeId> + '_ {
         let row = self.row(p);
         let mut others: Vec<(u64, &RingMember)> = (self.members.iter().enumerate())
             .filter(|(at, _)| !row.contains(&(*at as u16)))
@@ -126,13 +130,13 @@ impl Ring {
     }
 
     /// Whether a node is a replica of a partition.
-    pub fn is_replica(&self, p: Partition, node: NodeId) -> bool {
+    pub(crate) fn is_replica(&self, p: Partition, node: NodeId) -> bool {
         self.preference_list(p).any(|id| id == node)
     }
 
     /// Returns for each member, sorted by id: its id, the number of partitions that it stores, and the number
     /// of partitions of which it is the first replica.
-    pub fn shares(&self) -> Vec<(NodeId, u32, u32)> {
+    pub(crate) fn shares(&self) -> Vec<(NodeId, u32, u32)> {
         let mut shares: Vec<_> = self.members.iter().map(|member| (member.id, 0, 0)).collect();
         for row in self.places.chunks_exact(self.replicas()) {
             shares[usize::from(row[0])].2 += 1;
@@ -145,7 +149,8 @@ impl Ring {
 
     /// Returns the replicas that need data when this ring replaces `previous`. Each pair has a partition, and
     /// a node that stores the partition now but did not store all of it before.
-    pub fn gained<'a>(&'a self, previous: &'a Ring) -> impl Iterator<Item = (Partition, NodeId)> + 'a {
+    #[cfg(test)]
+    pub(crate) fn gained<'a>(&'a self, previous: &'a Ring) -> impl Iterator<Item = (Partition, NodeId)> + 'a {
         (0..self.partitions).map(Partition).flat_map(move |p| {
             let first = previous.partition_of(self.first_token(p));
             let last = previous.partition_of(self.last_token(p));

@@ -94,4 +94,5 @@ pub use replicated::size::DataSize;
 pub use single_copy::{KeyVersion, Pair, Seen, Swept, Update};
 pub use store::Store;
 pub(crate) use votes::{MAX_ATOMIC_BYTES, journal};
-pub use watermark::{KeyspaceLeaves, LoneWrites, PREV_FOLD_NAME, Settlement, add_leaves};
+pub(crate) use watermark::add_leaves;
+pub use watermark::{KeyspaceLeaves, LoneWrites, PREV_FOLD_NAME, Settlement};

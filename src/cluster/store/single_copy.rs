@@ -251,7 +251,8 @@ impl Store {
     /// # Errors
     /// Those of [`get`](Store::get); `TooLong`; `ReadOnly`; `Busy` if the engine is too far behind. Nothing
     /// was written then.
-    pub fn update<T>(
+    #[cfg(test)]
+    pub(crate) fn update<T>(
         &self,
         keyspace: KeyspaceId,
         key: &[u8],
@@ -312,7 +313,7 @@ impl Store {
     ///
     /// # Errors
     /// Those of [`update`](Store::update), and the error of `change`. Nothing was written then.
-    pub fn update_all<T, E: From<StoreFailure>>(
+    pub(crate) fn update_all<T, E: From<StoreFailure>>(
         &self,
         keyspace: KeyspaceId,
         keys: &[&[u8]],

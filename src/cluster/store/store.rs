@@ -138,7 +138,8 @@ impl Store {
     ///
     /// # Errors
     /// If the store cannot write. It keeps its identity then.
-    pub fn renew(&self, ready: bool) -> Result<Identity, StoreFailure> {
+    #[cfg(test)]
+    pub(crate) fn renew(&self, ready: bool) -> Result<Identity, StoreFailure> {
         let renewed = self.records.author.renewed(ready);
         if !ready {
             self.progress.verify_again()?;
@@ -168,12 +169,12 @@ impl Store {
     }
 
     /// The definitions of all replicated keyspaces, by number.
-    pub fn keyspaces(&self) -> Vec<KeyspaceDefinition> {
+    pub(crate) fn keyspaces(&self) -> Vec<KeyspaceDefinition> {
         self.records.keyspaces.all().values().map(|replicated| replicated.definition.clone()).collect()
     }
 
     /// About how many bytes each replicated keyspace takes on the disk, without what is known to be dead.
-    pub fn stored_bytes(&self) -> BTreeMap<KeyspaceId, u64> {
+    pub(crate) fn stored_bytes(&self) -> BTreeMap<KeyspaceId, u64> {
         let stats = self.engine.db.stats();
         let bytes_of = |name: &str| {
             let Some(stats) = stats.keyspaces.iter().find(|keyspace| keyspace.name == name) else { return 0 };
@@ -240,7 +241,8 @@ impl Store {
 
     /// Returns the parts of the ring in which other nodes missed writes whose hints did not fit. Each pair
     /// has the node, and the top 12 bits of the affected tokens.
-    pub fn dirty_buckets(&self) -> Vec<(NodeId, u16)> {
+    #[cfg(test)]
+    pub(crate) fn dirty_buckets(&self) -> Vec<(NodeId, u16)> {
         self.hints.dirty_buckets()
     }
 
@@ -268,7 +270,7 @@ impl Store {
     ///
     /// # Errors
     /// Those of [`page`](Self::page).
-    pub fn page_of(
+    pub(crate) fn page_of(
         &self,
         keyspace: KeyspaceId,
         leaves: &[CopiedLeaves],
@@ -298,7 +300,7 @@ impl Store {
     ///
     /// # Errors
     /// `NoSuchKeyspace`.
-    pub fn partition_size(
+    pub(crate) fn partition_size(
         &self,
         keyspace: KeyspaceId,
         partitions: impl Iterator<Item = Partition>,

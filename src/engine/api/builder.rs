@@ -29,7 +29,7 @@ use std::sync::Arc;
 #[doc(alias("Options", "Config"))]
 pub struct Builder {
     pub(crate) settings: Settings,
-    pub(super) pool: Option<Pool>,
+    pub(crate) pool: Option<Pool>,
 }
 
 /// # Open a store
@@ -106,22 +106,6 @@ impl Builder {
         self
     }
 
-    /// Whether a store may be created in a directory that holds other files. That of another engine is
-    /// refused all the same, and `lost+found` is always allowed. Default false, which catches a mistyped
-    /// path.
-    pub fn allow_other_files(mut self, yes: bool) -> Self {
-        self.settings.allow_other_files = yes;
-        self
-    }
-
-    /// Whether the store becomes read-only when somebody removes its log or its directory. If not, writes
-    /// succeed until it needs a new file, and are lost when it is closed. Default true.
-    #[doc(hidden)]
-    pub fn stop_if_removed(mut self, yes: bool) -> Self {
-        self.settings.stop_if_removed = yes;
-        self
-    }
-
     /// Opens the store for reading only, and locks writers out. The log is replayed in memory, and nothing on
     /// disk changes. Several programs may do so at once. To read beside a writer, use
     /// [`open_reader`](Builder::open_reader). Default false.
@@ -163,18 +147,8 @@ impl Builder {
 
     /// Lets the store use the memory and the threads of a pool, instead of its own
     /// [budget](Builder::memory_budget) and [threads](Builder::background_threads).
-    /// [`pool_with_budget`](Builder::pool_with_budget) also limits its part.
     pub fn pool(self, pool: &Pool) -> Self {
         self.pool_with_budget(pool, usize::MAX)
-    }
-
-    /// Like [`pool`](Builder::pool), but the store's memtables, batches and compactions also stay within a
-    /// [budget](Builder::memory_budget) of `bytes`. So one busy store cannot take the whole pool. The block
-    /// cache stays the pool's.
-    pub fn pool_with_budget(mut self, pool: &Pool, bytes: usize) -> Self {
-        self.settings.pool_share = bytes;
-        self.pool = Some(pool.clone());
-        self
     }
 
     /// Lets the store keep its blocks in this cache, and not in its own or its pool's. The
@@ -212,13 +186,6 @@ impl Builder {
     #[doc(alias("wal", "max_total_wal_size"))]
     pub fn max_log_bytes(mut self, bytes: u64) -> Self {
         self.settings.max_log_bytes = bytes;
-        self
-    }
-
-    /// The length at which a segment of the log is closed, in bytes: from 4 KiB to 1 GiB. Default a quarter
-    /// of [`max_log_bytes`](Builder::max_log_bytes), but at least 1 MiB and at most 64 MiB.
-    pub fn segment_bytes(mut self, bytes: u64) -> Self {
-        self.settings.segment_bytes = Some(bytes);
         self
     }
 
@@ -311,51 +278,6 @@ impl Builder {
     /// ```
     pub fn keyspace_defaults(mut self, options: KeyspaceOptions) -> Self {
         self.settings.keyspace_defaults = options;
-        self
-    }
-
-    /// Chooses the options of keyspaces by name, for keyspaces without
-    /// [`keyspace_options`](Builder::keyspace_options). If `choose` returns `None`, the
-    /// [defaults](Builder::keyspace_defaults) apply. This is meant for layers that create keyspaces by a
-    /// naming scheme and do not know which exist before the store is open. Options with a
-    /// [kind](KeyspaceOptions::kind) apply only to keyspaces of that kind.
-    ///
-    /// `choose` is called while the store is opened, and when a keyspace is created or renamed. It must not
-    /// use the store.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// use esker::{Db, KeyspaceOptions, hooks::{Fold, Folded, Shadow}};
-    /// use std::sync::Arc;
-    ///
-    /// /// Keeps the value that a key had first.
-    /// struct First;
-    ///
-    /// impl Fold for First {
-    ///     fn name(&self) -> &str {
-    ///         "first"
-    ///     }
-    ///
-    ///     fn fold(&self, shadow: &Shadow<'_>) -> Folded {
-    ///         shadow.older.map_or(Folded::Newer, |older| Folded::Value(older.to_vec()))
-    ///     }
-    /// }
-    ///
-    /// let options = |name: &str| {
-    ///     name.ends_with(".first").then(|| KeyspaceOptions::new().fold(Arc::new(First)).kind("first"))
-    /// };
-    /// let db = Db::open(dir.path())?;
-    /// db.create_keyspace("seen.first", options("seen.first").unwrap())?;
-    /// db.close()?;
-    /// let db = Db::builder().keyspace_options_by(options).open(dir.path())?;
-    /// db.keyspace("seen.first")?.put("k", "v")?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn keyspace_options_by(
-        mut self,
-        choose: impl Fn(&str) -> Option<KeyspaceOptions> + Send + Sync + 'static,
-    ) -> Self {
-        self.settings.keyspace_options_by = Some(Arc::new(choose));
         self
     }
 

@@ -206,6 +206,21 @@ impl Db {
         self.sync_log()
     }
 
+    /// Like [`sync`](Db::sync), but covers only the writes that are in the log. It never flushes.
+    ///
+    /// # Errors
+    /// `ReadOnly`, `Closed`, `Io`.
+    #[doc(alias("wal", "flush_wal", "sync_wal"))]
+    pub fn sync_log(&self) -> Result<()> {
+        let core = self.core();
+        core.store.health.check_writable()?;
+        let synced = core.committer.sync_to_device(core.committer.log_end().0);
+        // Run pending callbacks. Another thread may have synced the log already without being able to run
+        // them.
+        core.committer.notify_done();
+        synced
+    }
+
     /// Returns a handle that reports when all earlier writes have reached `durability`, whichever thread made
     /// them and whatever durability they asked for. Use it before you answer a request with data that another
     /// thread may have written. It does not cover keyspaces without a log. It writes nothing and does not
@@ -229,21 +244,6 @@ impl Db {
         let barrier = Commit::barrier(&self.core().committer, durability);
         background::flush_unlogged_writes(self.core())?;
         Ok(barrier)
-    }
-
-    /// Like [`sync`](Db::sync), but covers only the writes that are in the log. It never flushes.
-    ///
-    /// # Errors
-    /// `ReadOnly`, `Closed`, `Io`.
-    #[doc(alias("wal", "flush_wal", "sync_wal"))]
-    pub fn sync_log(&self) -> Result<()> {
-        let core = self.core();
-        core.store.health.check_writable()?;
-        let synced = core.committer.sync_to_device(core.committer.log_end().0);
-        // Run pending callbacks. Another thread may have synced the log already without being able to run
-        // them.
-        core.committer.notify_done();
-        synced
     }
 }
 
@@ -290,20 +290,6 @@ impl Db {
     #[doc(alias("metrics", "property_value"))]
     pub fn stats(&self) -> Stats {
         stats::stats(self.core())
-    }
-
-    /// Whether a write would have to wait or be slowed because flushes or compactions are behind. A thread
-    /// that must not block can check this before it writes, and leave the waiting to another thread; see
-    /// [`keep_step`](Db::keep_step).
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// assert!(!db.is_stalled());
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn is_stalled(&self) -> bool {
-        self.core().committer.backpressure.is_stalling()
     }
 
     /// A report of what was found and done when the store was opened.

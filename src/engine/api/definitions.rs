@@ -11,7 +11,6 @@ use crate::memtable::Memtable;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::retention::Marked;
 use crate::store::{check_formats, recorded, ttl};
-use crate::sync::std_lock;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -90,7 +89,7 @@ impl Db {
                 (record, in_force) = create(&limit.fit(options))?;
             }
         }
-        let _ddl = std_lock(&core.locks.ddl);
+        let _ddl = core.locks.ddl.lock();
         core.unnumbered.announce();
         core.store.health.check_writable()?;
         is_new()?;
@@ -174,7 +173,7 @@ impl Db {
         // A new name often says that a load is complete. So it must not survive a power loss that the load
         // does not.
         self.sync()?;
-        let _ddl = std_lock(&core.locks.ddl);
+        let _ddl = core.locks.ddl.lock();
         let keyspace = core.keyspace(from)?;
         if keyspace.id == DEFAULT_KEYSPACE {
             return Err(Error::invalid("keyspace", "the default keyspace cannot be renamed"));
@@ -186,7 +185,7 @@ impl Db {
         recorded::check_new_name(&core.settings, &core.formats, &before, to)?;
         core.unnumbered.announce();
         // Held to the end, so that no feed begins meanwhile.
-        let retention = std_lock(&core.retention);
+        let retention = core.retention.lock();
         core.store.health.check_writable()?;
         let has_feeds = retention.feeds.values().any(|feed| feed.backup_bytes.is_none());
         if has_feeds || !retention.ledger.subscriptions.is_empty() {
@@ -228,7 +227,7 @@ impl Db {
 
     fn remove_keyspace(&self, name: &str) -> Result<KeyspaceId> {
         let core = self.core();
-        let _ddl = std_lock(&core.locks.ddl);
+        let _ddl = core.locks.ddl.lock();
         core.store.health.check_writable()?;
         let keyspace = core.keyspace(name)?;
         if keyspace.id == DEFAULT_KEYSPACE {
@@ -245,7 +244,7 @@ impl Db {
         // Compactions of this keyspace now end early. Wait for them and for flushes, because no tables may be
         // installed after the drop.
         let _compacting = keyspace.claims.claim_all();
-        drop(std_lock(&keyspace.flushing));
+        drop(keyspace.flushing.lock());
         let edit = |_, _| KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() };
         let bypass = Bypass::begin(core, std::slice::from_ref(&keyspace))
             .and_then(|bypass| bypass.commit(Marked::Drop, 0, edit).map(|_| bypass))
@@ -270,8 +269,7 @@ impl Db {
 /// # Read and change the options
 impl Keyspace {
     /// The current options: the recorded ones, and the hooks that this program gave. `to_string` shows only
-    /// the options that were set. The handle keeps all options that it has returned until it is dropped. So a
-    /// program that changes and reads them all the time should read them through a clone.
+    /// the options that were set.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -280,17 +278,16 @@ impl Keyspace {
     /// assert!(!cache.options().log);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn options(&self) -> &KeyspaceOptions {
+    pub fn options(&self) -> Arc<KeyspaceOptions> {
         let newest = self.core().reader.as_ref().and_then(|_| self.newest().ok());
-        self.lent_options.lend(newest.as_ref().unwrap_or(&self.state).options())
+        newest.as_ref().unwrap_or(&self.state).options()
     }
 
     /// Changes the given options and keeps all others. The new options are recorded, and every later flush
     /// and compaction uses them. Existing tables are rewritten only when they are compacted.
     ///
-    /// The log option and the kind cannot change after creation. The fold and the collector cannot change
-    /// while the store is open. A merge operator can be added, but not replaced. A change of the time to live
-    /// syncs the log.
+    /// The log option and the kind cannot change after creation. A merge operator can be added, but not
+    /// replaced. A change of the time to live syncs the log.
     ///
     /// # Errors
     /// `Invalid` if an option is not valid or cannot change. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
@@ -311,7 +308,7 @@ impl Keyspace {
         self.check_open()?;
         options.check()?;
         let core = self.core();
-        let _ddl = std_lock(&core.locks.ddl);
+        let _ddl = core.locks.ddl.lock();
         let (_still, state) = (core.hold_still(), self.newest()?);
         let (before, current) = state.record_and_options();
         let (record, in_force) = recorded::change(&core.formats, &before, &current, &options)?;

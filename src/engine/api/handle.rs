@@ -10,7 +10,6 @@ use crate::keyspaces::KeyspaceState;
 use crate::manifest::VersionEdit;
 use crate::options::Durability;
 use crate::store::{Core, Settings, directory, ttl};
-use crate::sync::std_lock;
 use crate::workers::Fetchers;
 use crate::write::WriteOptions;
 use crate::write::committer::{Committed, Until};
@@ -88,7 +87,7 @@ impl Handle {
     }
 
     /// Whether a batch is written as a [large commit](super::large).
-    pub(super) fn is_large(&self, batch: &crate::WriteBatch, options: WriteOptions) -> bool {
+    pub(crate) fn is_large(&self, batch: &crate::WriteBatch, options: WriteOptions) -> bool {
         batch.byte_len() > self.core.committer.limits.batch_bytes
             && batch.len() > 1
             && !options.no_stall
@@ -203,7 +202,7 @@ impl Handle {
         committer.requests.stop();
         self.threads.join();
         self.pool.iter().for_each(|pool| pool.leave(core));
-        let _one = std_lock(&core.locks.closing);
+        let _one = core.locks.closing.lock();
         if health.check_open().is_err() {
             return Ok(());
         }
@@ -226,9 +225,9 @@ impl Handle {
             let keyspaces = core.all_keyspaces();
             // A compaction may run a flush of another keyspace, so compactions end first.
             let _compacting: Vec<_> = keyspaces.iter().map(|one| one.claims.claim_all()).collect();
-            let _flushing: Vec<_> = keyspaces.iter().map(|one| std_lock(&one.flushing)).collect();
+            let _flushing: Vec<_> = keyspaces.iter().map(|one| one.flushing.lock_beside_equals()).collect();
             // Also wait for a running change of the subscriptions.
-            let _retention = std_lock(&core.retention);
+            let _retention = core.retention.lock();
             if !core.read_only {
                 core.store.versions.close();
             }

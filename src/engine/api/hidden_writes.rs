@@ -18,7 +18,7 @@ impl Keyspace {
     /// # Errors
     /// Those of a sync that the read has to wait for.
     #[inline(always)]
-    pub(super) fn seqno_to_read(
+    pub(crate) fn seqno_to_read(
         &self,
         state: &ReadState,
         reach: Reach<'_>,

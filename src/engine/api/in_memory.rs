@@ -4,7 +4,6 @@ use super::{Builder, Db};
 use crate::error::{Error, Result};
 use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::in_memory::{Eviction, Limit, MemoryUsage};
-use crate::sync::std_lock;
 use std::sync::Arc;
 
 /// The memory budget of a store with a limit is an eighth of the limit, but at least this.
@@ -98,8 +97,7 @@ impl Builder {
     /// or 4 MiB if that is more. A feed that needs more ends with [`Error::ChangesGone`].
     ///
     /// # Errors
-    /// Those of [`in_memory`](Builder::in_memory). `Invalid` if `max_bytes` is 0. No keyspace of such a store
-    /// can have a [fold](crate::hooks::Fold).
+    /// Those of [`in_memory`](Builder::in_memory). `Invalid` if `max_bytes` is 0.
     ///
     /// ```
     /// use esker::memory::Eviction;
@@ -126,8 +124,8 @@ impl Builder {
             *options = limit.fit(options.clone());
         }
         let db = self.in_memory_with(Some(Box::new(limit)))?;
-        Limit::check(db.options())?;
-        std_lock(&db.core().retention).feed_bytes = Some((max_bytes / 2).max(MIN_BUDGET));
+        Limit::check(&db.options())?;
+        db.core().retention.lock().feed_bytes = Some((max_bytes / 2).max(MIN_BUDGET));
         Ok(db)
     }
 }

@@ -143,10 +143,9 @@ impl Keyspace {
     /// number of entries.
     ///
     /// # Errors
-    /// The error of `fill`. `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Invalid` on a keyspace with a
-    /// [`Fold`](crate::hooks::Fold), because the fold would not see these entries. After an error nothing was
-    /// added. There is one exception: if the MANIFEST could not be written, only the next opening shows
-    /// whether the entries were added.
+    /// The error of `fill`. `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. After an error nothing was added.
+    /// There is one exception: if the MANIFEST could not be written, only the next opening shows whether the
+    /// entries were added.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -157,36 +156,25 @@ impl Keyspace {
     /// ```
     #[doc(alias = "bulk_load")]
     pub fn ingest(&self, fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<()>) -> Result<u64> {
-        self.try_ingest(fill)
-    }
-
-    /// Like [`ingest`](Keyspace::ingest), but `fill` may fail with an error of the program's own.
-    ///
-    /// # Errors
-    /// Those of [`ingest`](Keyspace::ingest).
-    pub fn try_ingest<E: From<Error>>(
-        &self,
-        fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<(), E>,
-    ) -> Result<u64, E> {
         self.ingest_above(Fragments::default(), fill)
     }
 
     /// Also deletes the ranges of `tombstones`, which have the sequence number 0. They do not hide the new
     /// entries.
-    pub(super) fn ingest_above<E: From<Error>>(
+    pub(super) fn ingest_above(
         &self,
         tombstones: Fragments,
-        fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<(), E>,
-    ) -> Result<u64, E> {
+        fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<()>,
+    ) -> Result<u64> {
         self.refuse_fold()?;
         let Built { new, entries, keys } = self.build(tombstones, fill)?;
         let core = &**self.core();
         core.committer.reservations.wait_for_keyspaces(|id| id == self.state.id)?;
         let add = || new.add_last().map(|()| entries);
-        Ok(match &self.handle.limit {
+        match &self.handle.limit {
             None => add(),
             Some(limit) => limit.ingest(core, &self.state, &keys, add),
-        }?)
+        }
     }
 
     pub(super) fn refuse_fold(&self) -> Result<()> {
@@ -198,14 +186,14 @@ impl Keyspace {
     }
 
     /// Writes the tables of an ingest, and does not add them.
-    pub(super) fn build<E: From<Error>>(
+    pub(super) fn build(
         &self,
         tombstones: Fragments,
-        fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<(), E>,
-    ) -> Result<Built<'_>, E> {
+        fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<()>,
+    ) -> Result<Built<'_>> {
         let core = &**self.core();
         if self.handle.has_limit() && !tombstones.is_empty() {
-            return Err(only_puts().into());
+            return Err(only_puts());
         }
         self.check_open().and_then(|()| core.store.health.check_writable())?;
         let context = background::job_context(core, &self.state, None);
@@ -213,23 +201,23 @@ impl Keyspace {
         let mut outputs =
             Outputs::new(&context, 0, None, splitter, tombstones)?.for_entries_that(|| false)?;
         outputs.mark_ingested();
-        let (run, (last_key, entries, charged, keys, failed)) =
-            (NewRun::new(&self.state), Default::default());
         let mut writer = IngestWriter {
             keyspace: self,
-            run,
+            run: NewRun::new(&self.state),
             outputs,
-            last_key,
-            entries,
+            last_key: Vec::new(),
+            entries: 0,
             unchecked: 0,
-            charged,
-            keys,
-            failed,
+            charged: 0,
+            keys: Vec::new(),
+            failed: None,
         };
         fill(&mut writer)?;
         let IngestWriter { run, outputs, entries, keys, failed, .. } = writer;
         // `fill` may have ignored this error.
-        failed.map_or(Ok(()), Err)?;
+        if let Some(error) = failed {
+            return Err(error);
+        }
         core.store.health.check_open()?;
         let (files, _) = outputs.finish()?;
         let runs = if files.is_empty() { Vec::new() } else { vec![NewRun { files, ..run }] };

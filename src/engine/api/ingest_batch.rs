@@ -16,8 +16,7 @@ impl Db {
     /// bypass the log, and are durable when this returns. It suits large batches: each call flushes their
     /// keyspaces, and adds a run to each.
     ///
-    /// The batch may have puts and deletes, in any order and for any keyspaces, but only one for each key. A
-    /// [`Fold`](crate::hooks::Fold) sees them when compactions combine them with older entries.
+    /// The batch may have puts and deletes, in any order and for any keyspaces, but only one for each key.
     ///
     /// # Errors
     /// Those of [`write`](Db::write). `Invalid` for any other batch, and in a store with a size limit.
@@ -35,16 +34,15 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn ingest_batch(&self, batch: &WriteBatch) -> Result<()> {
-        self.ingest_batch_with(batch, || {})
+        self.ingest_unsorted(batch, Box::new(|| {}))
     }
 
-    /// Like [`ingest_batch`](Db::ingest_batch), and calls `before_pause` once the tables are built. From then
-    /// until this returns, other writes may have to wait for several syncs. An event loop can hold its writes
-    /// back meanwhile.
-    ///
-    /// # Errors
-    /// Those of [`ingest_batch`](Db::ingest_batch).
-    pub fn ingest_batch_with(&self, batch: &WriteBatch, before_pause: impl FnOnce()) -> Result<()> {
+    /// Calls `before_pause` once the tables are built.
+    pub(crate) fn ingest_unsorted(
+        &self,
+        batch: &WriteBatch,
+        before_pause: Box<dyn FnOnce() + '_>,
+    ) -> Result<()> {
         let core = &**self.core();
         core.store.health.check_writable()?;
         if self.handle.has_limit() {

@@ -74,27 +74,8 @@ impl Db {
         self.ingest_parts(parts, || Ok(()))
     }
 
-    /// Like [`ingest_files_in`](Db::ingest_files_in), but never replaces or deletes a pair, even one that is
-    /// written meanwhile.
-    ///
-    /// # Errors
-    /// Those of [`ingest_files_in`](Db::ingest_files_in). `Invalid` if two files of a keyspace overlap, or if
-    /// it has a key within the range of a file.
-    pub fn ingest_files_in_gaps(&self, parts: &[(&Keyspace, &[PathBuf])]) -> Result<u64> {
-        let mut surveys = Vec::new();
-        for (keyspace, paths) in parts {
-            let files = TableFiles::survey(keyspace, paths.iter().map(PathBuf::as_path))?;
-            files.check(|_| false)?;
-            surveys.push((keyspace, files));
-        }
-        let check = || surveys.iter().try_for_each(|(keyspace, files)| files.check_gaps(keyspace));
-        // This only saves the work of copying.
-        check()?;
-        self.ingest_parts(parts, check)
-    }
-
     /// `check` runs while writers are paused.
-    fn ingest_parts(
+    pub(crate) fn ingest_parts(
         &self,
         parts: &[(&Keyspace, &[PathBuf])],
         check: impl FnOnce() -> Result<()>,

@@ -1,11 +1,9 @@
 //! [`Keyspace`]: a named, ordered map of keys to values, with its own options.
 
-use super::View;
 use super::handle::Handle;
 use crate::error::Result;
 use crate::expiry;
 use crate::keyspaces::KeyspaceState;
-use crate::options::{KeyspaceOptions, Lent};
 use crate::read::{
     Bounds, Cursor, KeyRange, Keys, Range, Reach, ReadOptions, ReadPoint, ReadState, SnapshotGuard, Value,
 };
@@ -40,12 +38,11 @@ use std::time::SystemTime;
 pub struct Keyspace {
     pub(crate) handle: Arc<Handle>,
     pub(crate) state: Arc<KeyspaceState>,
-    pub(super) lent_options: Lent<KeyspaceOptions>,
 }
 
 impl Keyspace {
     pub(crate) fn new(handle: Arc<Handle>, state: Arc<KeyspaceState>) -> Keyspace {
-        Keyspace { handle, state, lent_options: Lent::default() }
+        Keyspace { handle, state }
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -84,7 +81,7 @@ impl Keyspace {
     }
 
     /// Like [`cursor_parts`](Self::cursor_parts), with the writes that are hidden.
-    pub(super) fn published_parts(&self, options: &ReadOptions) -> Result<(Arc<ReadState>, ReadPoint)> {
+    pub(crate) fn published_parts(&self, options: &ReadOptions) -> Result<(Arc<ReadState>, ReadPoint)> {
         let (core, snapshot) = (self.core(), self.snapshot_in(options)?);
         match &core.reader {
             None => Ok(self.state.begin_read(snapshot, || core.committer.visible())),
@@ -421,18 +418,6 @@ impl Keyspace {
         let (state, point) = self.cursor_parts(Reach::Within(&bounds), options)?;
         Ok(Cursor::at(state, point, bounds, options))
     }
-
-    /// Like [`cursor_within`](Keyspace::cursor_within), but sees the same moment as `other`, which must be a
-    /// cursor of this keyspace.
-    ///
-    /// # Errors
-    /// Those of [`get`](Keyspace::get).
-    pub fn cursor_beside(&self, other: &Cursor, range: impl KeyRange) -> Result<Cursor> {
-        let (bounds, (state, point, options)) = (range.bounds(), other.parts());
-        // That moment may include writes to the new range that are not durable yet.
-        let seqno = self.seqno_to_read(&state, Reach::Within(&bounds), point.seqno, &options)?;
-        Ok(Cursor::at(state, ReadPoint { seqno, ..point }, bounds, &options))
-    }
 }
 
 /// # Name, size and statistics
@@ -467,12 +452,6 @@ impl Keyspace {
         &self.state.options.kind
     }
 
-    /// The name of the [merge operator](KeyspaceOptions::merge_operator) that is recorded for it, even if
-    /// this program lacks the operator.
-    pub fn operator_name(&self) -> Option<String> {
-        self.state.record_and_options().0.merge_operator.clone()
-    }
-
     /// The approximate size of a range on disk, in bytes. Memtables count only for `..`, the range of the
     /// whole keyspace.
     ///
@@ -501,26 +480,5 @@ impl Keyspace {
     /// `NoSuchKeyspace`, `Closed`.
     pub fn keyspace_stats(&self) -> Result<super::KeyspaceStats> {
         Ok(super::stats::keyspace_stats(self.core(), &*self.newest()?))
-    }
-
-    /// A consistent view of the keyspace: the bytes that its collector stored in each table, and every put
-    /// and delete that is in no table yet.
-    ///
-    /// # Errors
-    /// Those of [`get`](Keyspace::get).
-    pub fn view(&self) -> Result<View> {
-        self.check_open()?;
-        let _still = self.core().hold_still();
-        let keyspace = self.newest()?;
-        loop {
-            let state = keyspace.read_state();
-            let seqno = self.core().committer.visible();
-            // If the memtable was replaced in between, writes up to `seqno` may be only in the new one.
-            if Arc::ptr_eq(&state, &keyspace.read_state()) {
-                let all = Reach::Within(&Bounds::all());
-                let seqno = self.seqno_to_read(&state, all, seqno, &ReadOptions::default())?;
-                return View::new(state, seqno, &keyspace);
-            }
-        }
     }
 }

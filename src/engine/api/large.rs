@@ -21,7 +21,6 @@ use crate::fs::filename::FileName;
 use crate::keyspaces::len_after;
 use crate::read::Bounds;
 use crate::store::Core;
-use crate::sync::std_lock;
 use crate::write::committer::Committed;
 use esker_table::SeqNo;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -37,7 +36,7 @@ pub(crate) fn commit(
 ) -> Result<Committed> {
     core.committer.reservations.wait_for_keyspaces(|id| spilled.0.contains_key(&id))?;
     // Two such compactions at once would overtake each other.
-    let _one = std_lock(&core.locks.large_commit);
+    let _one = core.locks.large_commit.lock();
     let mut since = checks_writes.then_some(reads.since);
     // Other threads write less than one operation for each byte that is compacted, unless the compaction is
     // held up.

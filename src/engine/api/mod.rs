@@ -21,7 +21,6 @@ mod ingest_batch;
 mod ingest_files;
 
 // These add no public method to `Db` or `Keyspace`.
-mod conditions;
 mod handle;
 mod hidden_writes;
 pub(crate) mod large;
@@ -30,7 +29,6 @@ mod snapshot;
 mod spilled;
 mod stats;
 mod table_files;
-mod view;
 
 pub use builder::Builder;
 pub use db::Db;
@@ -41,4 +39,4 @@ pub use keyspace::Keyspace;
 pub use snapshot::Snapshot;
 pub(crate) use spilled::Spilled;
 pub use stats::{EncryptionStats, KeyspaceStats, LevelStats, Stats};
-pub use view::{TableInfo, Unflushed, UnflushedEntry, View};
+pub(crate) use table_files::TableFiles;

@@ -13,7 +13,6 @@ use crate::keyspaces::KeyspaceState;
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
 use crate::retention::Marked;
 use crate::store::{Core, ttl};
-use crate::sync::std_lock;
 use esker_table::SeqNo;
 use std::sync::Arc;
 
@@ -81,7 +80,7 @@ impl NewRuns<'_> {
         background::make_room(core, 0, effect, false)?;
         // This lock keeps the keyspaces from being dropped. It also orders such changes, so that their
         // sequence numbers, runs and file numbers ascend together.
-        let _ddl = std_lock(&core.locks.ddl);
+        let _ddl = core.locks.ddl.lock();
         core.store.health.check_writable()?;
         if let Some(dropped) = keyspaces.iter().find(|keyspace| keyspace.is_dropped()) {
             return Err(Error::NoSuchKeyspace { name: dropped.name().to_owned() });

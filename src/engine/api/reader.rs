@@ -72,16 +72,6 @@ impl Db {
 
 /// # Read a store that another process writes
 impl Builder {
-    /// Sets whether a reader keeps to its [memory budget](Builder::memory_budget) at any price. A reader
-    /// cannot flush, so it must hold all that its writer has not flushed: up to half of the writer's budget.
-    /// If that exceeds its own budget, it tells its listeners and goes on. With this option, the opening or
-    /// [`catch_up`](Db::catch_up) fails with `Invalid` instead, until the writer has flushed. Default
-    /// `false`.
-    pub fn strict_budget(mut self, yes: bool) -> Self {
-        self.settings.strict_budget = yes;
-        self
-    }
-
     /// Like [`Db::open_reader`], with these options.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use std::ops::Bound::{Excluded, Included};
 use std::path::Path;
 use std::sync::Arc;
 
-pub(super) struct TableFile<'a> {
+pub(crate) struct TableFile<'a> {
     path: &'a Path,
     /// Its place among the given files. A higher one is newer.
     place: usize,
@@ -235,10 +235,10 @@ fn overlap(a: &TableFile<'_>, b: &TableFile<'_>) -> Error {
 }
 
 /// The files for one keyspace, in the order of their least keys.
-pub(super) struct TableFiles<'a>(Vec<TableFile<'a>>);
+pub(crate) struct TableFiles<'a>(Vec<TableFile<'a>>);
 
 impl<'a> TableFiles<'a> {
-    pub(super) fn survey(
+    pub(crate) fn survey(
         keyspace: &Keyspace,
         paths: impl Iterator<Item = &'a Path>,
     ) -> Result<TableFiles<'a>> {
@@ -267,7 +267,7 @@ impl<'a> TableFiles<'a> {
     }
 
     /// Refuses files that overlap, except those that `may_overlap`.
-    pub(super) fn check(&self, may_overlap: impl Fn(&TableFile<'_>) -> bool) -> Result<()> {
+    pub(crate) fn check(&self, may_overlap: impl Fn(&TableFile<'_>) -> bool) -> Result<()> {
         match self.groups().find(|group| group.len() > 1 && !group.iter().all(&may_overlap)) {
             Some(group) => Err(overlap(&group[0], &group[1])),
             None => Ok(()),
@@ -275,7 +275,7 @@ impl<'a> TableFiles<'a> {
     }
 
     /// Refuses a file within whose range the keyspace has a key.
-    pub(super) fn check_gaps(&self, keyspace: &Keyspace) -> Result<()> {
+    pub(crate) fn check_gaps(&self, keyspace: &Keyspace) -> Result<()> {
         for file in &self.0 {
             let (last, is_own) = file.end();
             let end = if is_own { Included(last) } else { Excluded(last) };

@@ -80,8 +80,7 @@ impl Keyspace {
     /// after all keys of the keyspace: a series of 0xff bytes.
     ///
     /// # Errors
-    /// Those of [`put`](Keyspace::put). `Invalid` on a keyspace with a [`Fold`](crate::hooks::Fold), unless
-    /// the fold [allows](crate::hooks::Fold::allows_range_deletes) it.
+    /// Those of [`put`](Keyspace::put).
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -17,7 +17,6 @@ use crate::keyspaces::KeyspaceState;
 use crate::manifest::{KeyspaceEdit, KeyspaceId, Version, VersionEdit};
 use crate::retention::Marked;
 use crate::store::Core;
-use crate::sync::std_lock;
 use crate::write::committer::Pause;
 use esker_table::SeqNo;
 use std::sync::Arc;
@@ -76,7 +75,7 @@ impl<'a> Bypass<'a> {
             }
         };
         let apply = || core.log_and_apply(edit, install);
-        let applied = std_lock(&core.retention).mark_change(&core.committer, kind, keyspaces, first, apply);
+        let applied = core.retention.lock().mark_change(&core.committer, kind, keyspaces, first, apply);
         // Publish the sequence number even after a failure, because later writes wait for it.
         core.committer.publish.publish(ticket);
         core.note_tables();

@@ -19,16 +19,17 @@ use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::job::JobKind;
 use crate::keyspaces::{KeyspaceState, Sealed};
+use crate::lock_order::Guard;
 use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
 use crate::sorted::{FlatMap, sort_by_key};
 use crate::store::{Core, ttl};
-use crate::sync::{std_lock, std_try_lock};
+use crate::sync::std_lock;
 use crate::tables::UnsyncedTable;
 use crate::wal::ValueSegment;
 use crate::workers::{Duty, side_by_side};
 use esker_table::{FormatId, SeqNo};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The maximum number of keyspaces in one flush. Their memory is released only when all are flushed, and
@@ -45,7 +46,7 @@ struct KeyspaceFlush<'a> {
     sealed: Vec<Sealed>,
     added: Vec<AddedFile>,
     /// Dropped last. So whoever has waited for the flush knows that it keeps no table on disk any more.
-    _flushing: MutexGuard<'a, ()>,
+    _flushing: Guard<'a, ()>,
 }
 
 impl KeyspaceFlush<'_> {
@@ -168,10 +169,10 @@ fn has_due(keyspace: &KeyspaceState, due: Option<SeqNo>) -> bool {
 fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool> {
     let mut flushes = Vec::with_capacity(keyspaces.len());
     for keyspace in keyspaces {
-        let flushing = match std_try_lock(&keyspace.flushing) {
+        let flushing = match keyspace.flushing.try_lock() {
             Some(flushing) => flushing,
             None if !flushes.is_empty() => continue,
-            None => std_lock(&keyspace.flushing),
+            None => keyspace.flushing.lock(),
         };
         let sealed = keyspace.sealed();
         if !sealed.is_empty() && !keyspace.is_dropped() {

@@ -16,7 +16,6 @@ use crate::manifest::{FileMeta, KeyspaceEdit};
 use crate::read::Bounds;
 use crate::retention::Marked;
 use crate::store::Core;
-use crate::sync::{std_lock, std_try_lock};
 use crate::workers::{Counted, Duty, Lane, stand_in};
 use std::sync::Arc;
 
@@ -32,11 +31,11 @@ pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &B
     // A running compaction may take a moment, and other keyspaces need `ddl` meanwhile. So the claim comes
     // first, against the order of locks, and is given up if `ddl` is not free.
     let claim = keyspace.claims.interrupt_and_claim_all();
-    let _locks = if let Some(ddl) = std_try_lock(&core.locks.ddl) {
+    let _locks = if let Some(ddl) = core.locks.ddl.try_lock() {
         (ddl, claim)
     } else {
         drop(claim);
-        (std_lock(&core.locks.ddl), keyspace.claims.interrupt_and_claim_all())
+        (core.locks.ddl.lock(), keyspace.claims.interrupt_and_claim_all())
     };
     core.store.health.check_writable()?;
     if within().is_empty() {

@@ -32,12 +32,12 @@ pub(crate) fn change_key(core: &Core, master: MasterKey) -> Result<()> {
 }
 
 fn replace_keyring(core: &Core, change: impl FnOnce(&Keyring) -> io::Result<Keyring>) -> Result<()> {
-    let (_one_at_a_time, store) = (std_lock(&core.locks.keys), &core.store);
+    let (_one_at_a_time, store) = (core.locks.keys.lock(), &core.store);
     let Some(old) = store.keys().keyring() else { return Ok(()) };
     let new = change(&old).map_err(|error| Error::io(&store.dir, "wrap the keys of", error))?;
     core.unnumbered.announce();
     // After a close, another process may have the directory.
-    let _open = std_lock(&core.locks.closing);
+    let _open = core.locks.closing.lock();
     store.health.check_writable()?;
     key_file::write(&*store.env, &store.dir, &new.wrapped).map_err(Error::with_unknown_outcome)?;
     store.keys().replace(new);
@@ -58,7 +58,7 @@ pub(crate) fn retire_keys(core: &Core) -> Result<()> {
         keyspace.claims.wait_for_running();
     }
     core.remove_replaced();
-    std_lock(&core.retention).rewrite(&core.store)?;
+    core.retention.lock().rewrite(&core.store)?;
     let needed = needed_keys(core)?;
     replace_keyring(core, |keyring| keyring.with_only(|id| id >= current || needed.contains(&id)))
 }

@@ -23,7 +23,7 @@ const PAUSE: u32 = 3;
 const ROOM: u64 = 8;
 
 /// Proposes to rewrite the next table that is too old, foreign or
-/// [outdated](crate::hooks::CollectorFactory::is_outdated).
+/// [outdated](crate::layers::CollectorFactory::is_outdated).
 pub(super) fn pick(core: &Core, keyspace: &KeyspaceState) -> Option<Pick> {
     if is_fifo(keyspace) {
         return None;

@@ -13,7 +13,6 @@ use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::read::{Bounds, Cursor, ReadOptions};
 use crate::store::Core;
-use crate::sync::std_try_lock;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,7 +29,7 @@ const BYTES_PER_SECOND: u64 = 256 << 10;
 
 /// Whether the program has asked for purges of the keyspace.
 pub(super) fn is_purged(keyspace: &KeyspaceState) -> bool {
-    std_try_lock(&keyspace.purge_at).is_none_or(|at| at.is_some())
+    keyspace.purge_at.try_lock().is_none_or(|at| at.is_some())
 }
 
 /// Purges each keyspace in which a key has expired, once. Returns whether there was any work.
@@ -38,7 +37,7 @@ pub(super) fn purge_due(core: &Core) -> bool {
     let (env, mut has_worked) = (&core.store.env, false);
     for keyspace in core.all_keyspaces() {
         // The lock keeps other threads from the same purge.
-        let Some(mut purge_at) = std_try_lock(&keyspace.purge_at) else { continue };
+        let Some(mut purge_at) = keyspace.purge_at.try_lock() else { continue };
         // FIFO compaction never joins runs, so extra flushes would pile up small tables.
         let Some(at) = purge_at.filter(|&at| at <= env.monotonic() && !is_fifo(&keyspace)) else { continue };
         // Errors are not reported here, because reads and writes meet the same ones.

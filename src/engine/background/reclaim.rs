@@ -260,8 +260,7 @@ mod tests {
     use crate::env::Background;
     use crate::fs::Env;
     use crate::fs::simulated::SimEnv;
-    use crate::random::Random;
-    use crate::sync::lock;
+    use esker_table::random::Random;
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -276,7 +275,7 @@ mod tests {
                 env.report_space_late();
             }
             let db = Db::builder().env(Arc::new(env.clone())).open("/store").unwrap();
-            let segment = lock(db.core().committer.log.writer.as_ref().unwrap()).segment.clone();
+            let segment = db.core().committer.log.writer.as_ref().unwrap().lock().segment.clone();
             // Like a thread that loses its core while it trims the segment.
             let holder = std::thread::spawn(move || {
                 while env.file_len(segment.path()).is_ok() {

@@ -50,7 +50,7 @@ pub(super) fn run_pick(
         if let Some(own) =
             context.panics.call("the compaction filter", None, || filter.for_compaction(&info)).flatten()
         {
-            Arc::make_mut(&mut context.options).filter = Some(own.into());
+            Arc::make_mut(&mut context.options).values.filter = Some(own.into());
             // Such a filter may rely on getting the keys in order.
             context.threads = 1;
         }

@@ -297,7 +297,7 @@ impl Simulation {
 
     /// How many runs have a table for a random key.
     fn runs_met(&self, seed: u64) -> usize {
-        let key = crate::random::Random::new(seed).below(KEYS).to_be_bytes();
+        let key = esker_table::random::Random::new(seed).below(KEYS).to_be_bytes();
         let tables = self.sketch.version.runs().filter_map(|run| run.tables.get(run.first_not_before(&key)));
         tables.filter(|table| table.contains(&key)).count()
     }

@@ -21,11 +21,11 @@ use crate::compaction::picker::{Compaction, InputRun, check, largest_compaction}
 use crate::compaction::{Choice, Cuts, Pick, Reason, slice_borders};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
+use crate::lock_order::Guard;
 use crate::manifest::FileMeta;
 use crate::store::Core;
-use crate::sync::{std_lock, std_try_lock};
 use crate::workers::stand_in;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// All compactions together may take 1/`SHARE` of the free space. Writers go on with the rest.
@@ -136,24 +136,24 @@ fn check_keepers(
 struct Room<'a> {
     core: &'a Core,
     bytes: u64,
-    promising: MutexGuard<'a, ()>,
+    promising: Guard<'a, ()>,
     /// Held if the compaction needs more than `bytes`.
-    _reserve: Option<MutexGuard<'a, ()>>,
+    _reserve: Option<Guard<'a, ()>>,
 }
 
 impl<'a> Room<'a> {
     /// If there is no room for `wanted` bytes, waits until no other compaction uses the reserve.
     fn take(core: &'a Core, keyspace: &KeyspaceState, wanted: u64) -> Result<Room<'a>> {
-        let (mut promising, mut reserve) = (std_lock(&core.reserve.promising), None);
+        let (mut promising, mut reserve) = (core.reserve.promising.lock(), None);
         if wanted > room(core) {
             drop(promising);
-            reserve = std_try_lock(&core.reserve.in_use);
+            reserve = core.reserve.in_use.try_lock();
             while reserve.is_none() {
                 interrupts::check(keyspace)?;
                 std::thread::sleep(LOOK_EVERY);
-                reserve = std_try_lock(&core.reserve.in_use);
+                reserve = core.reserve.in_use.try_lock();
             }
-            promising = std_lock(&core.reserve.promising);
+            promising = core.reserve.promising.lock();
         }
         Ok(Room { core, bytes: room(core), promising, _reserve: reserve })
     }

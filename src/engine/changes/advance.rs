@@ -6,7 +6,6 @@ use crate::manifest::VersionEdit;
 use crate::options::Durability;
 use crate::retention::Frontier;
 use crate::store::Core;
-use crate::sync::std_lock;
 use crate::wal::LogPlace;
 use esker_table::SeqNo;
 
@@ -18,7 +17,7 @@ use esker_table::SeqNo;
 /// `Io`, `ReadOnly`, `Closed`.
 pub(super) fn advance(core: &Core, durability: Durability, known: LogPlace) -> Result<Frontier> {
     if core.read_only {
-        let retention = std_lock(&core.retention);
+        let retention = core.retention.lock();
         return Ok(if durability == Durability::Synced {
             retention.recovered_durably
         } else {

@@ -7,13 +7,13 @@ use super::subscriptions::{check_own, intact, lock_open};
 use crate::api::Db;
 use crate::batch::{Ops, decode_payload};
 use crate::error::{Error, Result};
+use crate::lock_order::Guard;
 use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::record::Record;
 use crate::retention::{Anchor, Epochs, FeedHold, Frontier, Marked, Retention, seqno_at};
 use crate::sorted::FlatMap;
 use crate::store::Core;
-use crate::sync::std_lock;
 use crate::wal::Follower;
 use crate::watches::Watch;
 use crate::write::Commit;
@@ -21,8 +21,8 @@ use crate::write::committer::Committer;
 use esker_table::SeqNo;
 use std::fmt;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// The writes to a store, in order. See [`Db::changes`].
@@ -364,7 +364,7 @@ impl Changes {
     }
 
     fn copy_epochs(&mut self) {
-        self.epochs.clone_from(&std_lock(&self.core.retention).ledger.epochs);
+        self.epochs.clone_from(&self.core.retention.lock().ledger.epochs);
     }
 
     fn read_log(&mut self) -> Result<Progress> {
@@ -393,8 +393,8 @@ impl Changes {
 
     /// Locks the retention of `core`, the feed's store. Fails if the store has stopped keeping the log for
     /// this feed.
-    pub(super) fn lock_kept<'a>(&self, core: &'a Core) -> Result<MutexGuard<'a, Retention>> {
-        let retention = std_lock(&core.retention);
+    pub(super) fn lock_kept<'a>(&self, core: &'a Core) -> Result<Guard<'a, Retention>> {
+        let retention = core.retention.lock();
         if retention.feeds.contains_key(&self.id) {
             return Ok(retention);
         }
@@ -447,7 +447,7 @@ impl Changes {
             .versions
             .with_state(|state| Some(state.keyspaces.get(&id)?.record.name.as_str().into()));
         let name = live.or_else(|| {
-            let retention = std_lock(&self.core.retention);
+            let retention = self.core.retention.lock();
             retention.ledger.marks.values().rfind(|mark| mark.keyspace == id).map(|mark| mark.name.clone())
         })?;
         Some(self.names.entry(id).or_insert(name).clone())
@@ -587,7 +587,7 @@ impl Drop for Changes {
             }
             self.core.committer.publish.forget(self.id);
             self.watch.iter().for_each(|watch| self.core.committer.unwatch(watch));
-            let mut retention = std_lock(&self.core.retention);
+            let mut retention = self.core.retention.lock();
             retention.feeds.remove(&self.id);
             retention.prune(&self.core.store);
         }

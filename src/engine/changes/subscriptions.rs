@@ -3,10 +3,9 @@
 use super::advance::reserve_numbers;
 use crate::api::Db;
 use crate::error::{Error, Result};
+use crate::lock_order::Guard;
 use crate::retention::{Anchor, Retention, Standing, seqno_at};
 use crate::store::{Core, store_id};
-use crate::sync::std_lock;
-use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
 
 /// A request to keep changes. See [`Db::keep_changes`].
@@ -182,9 +181,9 @@ impl Db {
 
 /// Locks the store's `Retention`, or fails if the store is closed. The store cannot close while the lock is
 /// held.
-pub(super) fn lock_open(core: &Core) -> Result<MutexGuard<'_, Retention>> {
+pub(super) fn lock_open(core: &Core) -> Result<Guard<'_, Retention>> {
     core.store.health.origin.check()?;
-    let retention = std_lock(&core.retention);
+    let retention = core.retention.lock();
     core.store.health.check_open().map(|()| retention)
 }
 

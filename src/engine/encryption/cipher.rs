@@ -115,7 +115,7 @@ mod implementation {
         pub(crate) fn encrypt(&self, nonce: Nonce, associated: &[u8], bytes: &mut [u8]) {
             let (text, room) = bytes.split_at_mut(bytes.len() - TAG_LEN);
             #[cfg(feature = "testing")]
-            crate::encryption::nonces::note(self.check, nonce, associated, text);
+            crate::encryption::nonces::note((self.check, *encoded(nonce).as_ref()), associated, text);
             let tag = self.key.seal_in_place_separate_tag(encoded(nonce), aead::Aad::from(associated), text);
             room.copy_from_slice(tag.expect("AES-GCM encrypts up to 64 GiB").as_ref());
         }

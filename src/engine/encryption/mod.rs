@@ -36,8 +36,6 @@ mod pages;
 mod secret;
 mod table;
 
-#[doc(hidden)]
-pub use crate::error::shown;
 pub(crate) use cipher::{CHECK_LEN, Cipher, Nonce, SALT_LEN, TAG_LEN};
 pub(crate) use keyring::{KeyId, Keyring, PLAIN, WrappedKeys};
 pub(crate) use keys::{KeyUse, Keys, needs_key};

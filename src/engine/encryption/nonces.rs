@@ -1,6 +1,5 @@
 //! For tests: notices if a key encrypts two different texts with one nonce.
 
-use super::cipher::{Check, Nonce};
 use crate::sync::std_lock;
 use esker_table::codec::checksum::{crc32c, crc32c_append};
 use std::collections::BTreeMap;
@@ -18,8 +17,11 @@ pub struct Encryptions {
     pub repeated_nonces: u64,
 }
 
+/// The check value that identifies a key, and the bytes of a nonce.
+type KeyAndNonce = ([u8; 12], [u8; 12]);
+
 /// The checksums of texts, by key and nonce.
-type Texts = BTreeMap<(Check, u64, bool), u32>;
+type Texts = BTreeMap<KeyAndNonce, u32>;
 
 struct Seen {
     encryptions: Encryptions,
@@ -38,10 +40,8 @@ pub fn encryptions() -> Encryptions {
     std_lock(&SEEN).encryptions
 }
 
-/// `key` identifies the key.
-pub(super) fn note(key: Check, nonce: Nonce, associated: &[u8], text: &[u8]) {
-    let (place, checksum) =
-        ((key, nonce.position, nonce.is_last_page), crc32c_append(crc32c(associated), text));
+pub(super) fn note(place: KeyAndNonce, associated: &[u8], text: &[u8]) {
+    let checksum = crc32c_append(crc32c(associated), text);
     let seen = &mut *std_lock(&SEEN);
     let before = seen.newer.insert(place, checksum).or_else(|| seen.older.get(&place).copied());
     seen.encryptions.texts += 1;

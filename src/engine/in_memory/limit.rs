@@ -22,10 +22,11 @@ use crate::conflicts::ReadSet;
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
+use crate::lock_order::{Guard, Ranked, rank};
 use crate::manifest::KeyspaceId;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::store::{Core, KeyOwner, ttl};
-use crate::sync::{std_lock, std_try_lock};
+use crate::sync::std_lock;
 use crate::workers::Duty;
 use crate::write::WriteOptions;
 use crate::write::committer::{Committed, Until};
@@ -44,7 +45,7 @@ const TRIES: u32 = 100;
 pub(crate) struct Limit {
     max_bytes: u64,
     eviction: Eviction,
-    turn: Mutex<Turn>,
+    turn: Ranked<Turn, { rank::TURN }>,
     ledger: Mutex<Ledger>,
 }
 
@@ -68,7 +69,7 @@ impl Drop for Held<'_> {
 
 impl Limit {
     pub(crate) fn new(max_bytes: u64, eviction: Eviction, key_owner: Option<KeyOwner>) -> Limit {
-        Limit { max_bytes, eviction, turn: Mutex::default(), ledger: Mutex::new(Ledger::new(key_owner)) }
+        Limit { max_bytes, eviction, turn: Ranked::default(), ledger: Mutex::new(Ledger::new(key_owner)) }
     }
 
     /// Configures small tables, unless `options` has a non-default compaction strategy. A compaction keeps
@@ -92,7 +93,7 @@ impl Limit {
     pub(crate) fn usage(&self, core: &Core) -> MemoryUsage {
         // A listener may ask while a writer waits for it, so do not wait for the turn.
         let has_guesses = !std_lock(&self.ledger).guessed.is_empty();
-        if let Some(_turn) = has_guesses.then(|| std_try_lock(&self.turn)).flatten() {
+        if let Some(_turn) = has_guesses.then(|| self.turn.try_lock()).flatten() {
             self.replace_guesses(core);
         }
         let ledger = self.current_ledger(core);
@@ -229,7 +230,7 @@ impl Limit {
     /// Runs `drop_it`, which drops a keyspace and returns its id. Then removes that keyspace's keys from the
     /// ledger.
     pub(crate) fn drop_keyspace(&self, drop_it: impl FnOnce() -> Result<KeyspaceId>) -> Result<()> {
-        let _turn = std_lock(&self.turn);
+        let _turn = self.turn.lock();
         let keyspace = drop_it()?;
         let mut ledger = std_lock(&self.ledger);
         ledger.forget_up_to(keyspace, SeqNo::MAX);
@@ -237,12 +238,12 @@ impl Limit {
         Ok(())
     }
 
-    fn take_turn(&self, core: &Core, no_stall: bool) -> Result<MutexGuard<'_, Turn>> {
+    fn take_turn(&self, core: &Core, no_stall: bool) -> Result<Guard<'_, Turn>> {
         let mut turn = if no_stall {
-            let mut tries = (0..TRIES).map(|_| std_try_lock(&self.turn).ok_or_else(std::thread::yield_now));
+            let mut tries = (0..TRIES).map(|_| self.turn.try_lock().ok_or_else(std::thread::yield_now));
             tries.find_map(Result::ok).ok_or(Error::Busy { what: "another write is making room" })?
         } else {
-            std_lock(&self.turn)
+            self.turn.lock()
         };
         let flushes = core.store.metrics.write.flushes.get();
         if turn.caught_up_at != flushes {

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 pub(crate) struct Estimate {
     pub(crate) dead: Dead,
     pub(crate) expiries: Expiries,
-    /// Counts [`Dead::ended`]. See [`CollectorFactory::droppable`](crate::hooks::CollectorFactory).
+    /// Counts [`Dead::ended`]. See [`CollectorFactory::droppable`](crate::layers::CollectorFactory).
     pub(crate) ended: Option<EntryCount>,
     /// The number of ended entries that survived the compaction that wrote this table.
     pub(crate) kept: u64,

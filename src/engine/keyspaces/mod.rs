@@ -7,6 +7,7 @@ mod backlog;
 mod claims;
 mod estimates;
 mod final_sizes;
+mod lent;
 mod map;
 mod min_end;
 mod old_tables;

@@ -1,5 +1,5 @@
 //! [`OldTables`]: the tables that existed when the store was opened. Background work checks once whether they
-//! are [outdated](crate::hooks::CollectorFactory::is_outdated).
+//! are [outdated](crate::layers::CollectorFactory::is_outdated).
 
 use crate::manifest::{FileMeta, Version};
 use crate::sync::std_lock;

@@ -5,6 +5,7 @@ use super::backlog::Backlog;
 use super::claims::Claims;
 use super::estimates::Estimates;
 use super::final_sizes::FinalSizes;
+use super::lent::Lent;
 use super::min_end::MinEnd;
 use super::old_tables::OldTables;
 use super::old_versions::OldVersions;
@@ -12,13 +13,13 @@ use super::unreadable_tables::UnreadableTables;
 use crate::error::Error;
 use crate::fork;
 use crate::hook::{CollectorFactory, Fold};
+use crate::lock_order::{Ranked, rank};
 use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Version};
 use crate::memtable::{Gaps, Memtable, entry_bound};
 use crate::operator::MergeOperator;
-use crate::options::{CompactionStrategy, KeyspaceOptions, Lent};
+use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::pin::Pinned;
 use crate::read::{ReadContext, ReadPoint, ReadState, SnapshotGuard, TtlBuckets, Views};
-use crate::sync::{Mutex, lock};
 use crate::tables::TableCache;
 use crate::wal::Lsn;
 use esker_table::SeqNo;
@@ -107,13 +108,13 @@ pub(crate) struct KeyspaceState {
     /// The merge operator, for writers. It may be added, but is never replaced.
     pub(crate) operator: OnceLock<Arc<dyn MergeOperator>>,
     cache: TableCache,
-    layers: Mutex<Layers>,
+    layers: Ranked<Layers, { rank::LAYERS }>,
     read: Pinned<ReadState>,
     /// Key ranges in which readers found only deleted entries. `None` if there is a fold that may turn a
     /// delete into a value.
     gaps: Option<Arc<Gaps>>,
     /// Held during a flush of this keyspace.
-    pub(crate) flushing: std::sync::Mutex<()>,
+    pub(crate) flushing: Ranked<(), { rank::FLUSHING }>,
     pub(crate) claims: Claims,
     pub(crate) dropped: AtomicBool,
     /// Set to stop a compaction of this keyspace early.
@@ -131,7 +132,7 @@ pub(crate) struct KeyspaceState {
     pub(crate) next_expiry: AtomicU64,
     /// When background work may next purge expired keys, by the monotonic clock. `None` unless the program
     /// has asked for purges.
-    pub(crate) purge_at: std::sync::Mutex<Option<Duration>>,
+    pub(crate) purge_at: Ranked<Option<Duration>, { rank::PURGE_AT }>,
     /// The bytes above its FIFO limit that the last trim has had to leave.
     pub(crate) kept_excess: AtomicU64,
     /// How many threads of the program are compacting it.
@@ -212,17 +213,17 @@ impl KeyspaceState {
             operator: options.merge_operator.clone().map_or_else(OnceLock::new, OnceLock::from),
             current: RwLock::new((Arc::new(record), Arc::new(options))),
             cache,
-            layers: Mutex::new(layers),
+            layers: Ranked::new(layers),
             may_expire: AtomicBool::new(read.is_timed()),
             next_expiry: AtomicU64::new(u64::MAX),
-            purge_at: std::sync::Mutex::default(),
+            purge_at: Ranked::default(),
             kept_excess: AtomicU64::new(0),
             manual_compactions: AtomicUsize::new(0),
             final_sizes: FinalSizes::default(),
             min_end: MinEnd::default(),
             read: Pinned::new(read),
             gaps,
-            flushing: std::sync::Mutex::new(()),
+            flushing: Ranked::new(()),
             claims: Claims::default(),
             dropped: AtomicBool::new(false),
             stop: AtomicBool::new(false),
@@ -243,7 +244,7 @@ impl KeyspaceState {
             && self.operator.get().is_none()
         {
             // Give readers the operator first, so that they can apply every operand that a writer stores.
-            let mut layers = lock(&self.layers);
+            let mut layers = self.layers.lock();
             layers.context.operator = Some(operator.clone());
             self.show(&mut layers);
             self.operator.get_or_init(|| operator.clone());
@@ -360,7 +361,7 @@ impl KeyspaceState {
     /// Lets readers know that the keyspace has got or lost a time to live.
     pub(crate) fn show_ttl_buckets(&self) {
         self.note_expiring();
-        self.show(&mut lock(&self.layers));
+        self.show(&mut self.layers.lock());
     }
 
     /// Must be called before anything that expires becomes visible.
@@ -394,11 +395,11 @@ impl KeyspaceState {
     }
 
     pub(crate) fn memtable(&self) -> Arc<Memtable> {
-        lock(&self.layers).mem.clone()
+        self.layers.lock().mem.clone()
     }
 
     pub(crate) fn version(&self) -> Arc<Version> {
-        lock(&self.layers).version.clone()
+        self.layers.lock().version.clone()
     }
 
     /// Lets it count as idle, until the next write.
@@ -410,7 +411,7 @@ impl KeyspaceState {
     /// Checks for writes since the last check. Background work calls this from time to time.
     pub(crate) fn note_writes(&self, now: Duration) {
         let newest = {
-            let layers = lock(&self.layers);
+            let layers = self.layers.lock();
             // Entries that were ingested, or flushed since the last check, are not in the memtable but in the
             // newest run of L0.
             let flushed =
@@ -423,7 +424,7 @@ impl KeyspaceState {
 
     /// Releases the contents of a dropped keyspace. Readers in progress keep what they pinned.
     pub(crate) fn forget_contents(&self) {
-        let mut layers = lock(&self.layers);
+        let mut layers = self.layers.lock();
         layers.mem = Arc::new(Memtable::new(entry_bound(0, 0)));
         layers.sealed.clear();
         layers.version = Arc::default();
@@ -439,7 +440,7 @@ impl KeyspaceState {
     /// Makes `fresh` the active memtable. Queues the previous one, `sealed`, for a flush.
     pub(crate) fn seal(&self, sealed: Sealed, fresh: Arc<Memtable>) {
         self.gaps.iter().for_each(|gaps| fresh.join(gaps));
-        let mut layers = lock(&self.layers);
+        let mut layers = self.layers.lock();
         layers.mem = fresh;
         layers.sealed.push_back(sealed);
         let state = self.read.load().with_memtables(layers.mem.clone(), layers.sealed_memtables());
@@ -450,22 +451,22 @@ impl KeyspaceState {
     /// `seqno`, the tables' sequence number, becomes visible.
     pub(crate) fn install_ingested(&self, version: Arc<Version>, seqno: SeqNo) {
         self.gaps.iter().for_each(|gaps| gaps.forget(seqno));
-        lock(&self.layers).context.ingested = seqno;
+        self.layers.lock().context.ingested = seqno;
         self.install(version, 0);
     }
 
     /// The memtables that wait to be flushed, oldest first.
     pub(crate) fn sealed(&self) -> Vec<Sealed> {
-        lock(&self.layers).sealed.iter().cloned().collect()
+        self.layers.lock().sealed.iter().cloned().collect()
     }
 
     pub(crate) fn has_sealed(&self) -> bool {
-        !lock(&self.layers).sealed.is_empty()
+        !self.layers.lock().sealed.is_empty()
     }
 
     /// The oldest log segment that a sealed memtable needs. Ignores the `skip` oldest sealed memtables.
     pub(crate) fn oldest_sealed_segment(&self, skip: usize) -> Option<u64> {
-        lock(&self.layers).sealed.iter().skip(skip).filter_map(|s| s.first_segment).min()
+        self.layers.lock().sealed.iter().skip(skip).filter_map(|s| s.first_segment).min()
     }
 
     /// Publishes `version` to readers. Also drops the `flushed` oldest sealed memtables, whose entries are
@@ -475,7 +476,7 @@ impl KeyspaceState {
         // the old ones dropped after it.
         let previous = self.read_state();
         let views = previous.views_for(&version);
-        let mut layers = lock(&self.layers);
+        let mut layers = self.layers.lock();
         self.min_end.note_stored(&self.read_state());
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
         self.kept_excess.store(0, Ordering::Relaxed);

@@ -4,7 +4,7 @@ use crate::api::{Db, Keyspace};
 use crate::background;
 use crate::error::{Error, Result};
 use crate::read::KeyRange;
-use crate::sync::{std_lock, std_try_lock};
+use crate::sync::std_try_lock;
 use std::time::{Duration, Instant};
 
 /// # Flush and compact
@@ -81,18 +81,6 @@ impl Keyspace {
         })
     }
 
-    /// Like [`compact`](Keyspace::compact), but asks `goes_on` before each step, and returns once that says
-    /// no. The steps so far stay done. [`pause_compaction`](Keyspace::pause_compaction) ends the running step
-    /// early.
-    ///
-    /// # Errors
-    /// Those of [`compact`](Keyspace::compact).
-    pub fn compact_while(&self, range: impl KeyRange, mut goes_on: impl FnMut() -> bool) -> Result<()> {
-        self.check_open()?;
-        background::flush_keyspace(self.core(), &self.state)?;
-        background::compact_range(self.core(), &self.state, &range.bounds(), &mut |_, _| goes_on())
-    }
-
     /// Stops the background compactions of this keyspace, until
     /// [`resume_compaction`](Keyspace::resume_compaction) or the close of the store. Interrupts those that
     /// are running, unless they end within a tenth of a second. Flushes go on, and so does
@@ -127,19 +115,6 @@ impl Keyspace {
         self.set_compaction_paused(false)
     }
 
-    /// Makes background work remove [expired keys](Keyspace::put_expiring) from the disk soon, even if nobody
-    /// writes. This holds until the store is closed. A keyspace of up to 16 MiB is then compacted when a key
-    /// has expired, and a larger one is flushed. After that, it rests for four seconds per MiB. Has no effect
-    /// with [`Fifo`](crate::options::CompactionStrategy::Fifo), or in a store with a [size
-    /// limit](crate::Builder::in_memory_limited), which counts its expired keys itself. Purges share their
-    /// threads with compactions, so a long compaction delays them.
-    pub fn purge_expired_keys(&self) {
-        if self.handle.limit.is_none() && !self.core().is_inherited() {
-            std_lock(&self.state.purge_at).get_or_insert(Duration::ZERO);
-            self.core().committer.workers.wake();
-        }
-    }
-
     /// Drops the tables below L0 that lie wholly within a range, which frees their space at once. Which keys
     /// that deletes is not specified, but each key keeps its value or loses it whole. So with a merge
     /// operator, a table stays if newer entries overlap it. Snapshots lose those keys too, and transactions
@@ -150,8 +125,7 @@ impl Keyspace {
     /// earlier writes are durable before it is.
     ///
     /// # Errors
-    /// `Invalid` if a fold does not [allow](crate::hooks::Fold::allows_range_deletes) it, and in a store with
-    /// a size limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
+    /// `Invalid` in a store with a size limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
     #[doc(alias = "delete_file_in_range")]
     pub fn drop_tables(&self, range: impl KeyRange) -> Result<()> {
         self.check_open().and_then(|()| self.check_range_deletes())?;
@@ -230,6 +204,19 @@ impl Db {
         }
     }
 
+    /// Does one piece of background work. Only needed if the environment leaves that work to the caller
+    /// ([`Background::Stepped`](crate::env::Background::Stepped)). Returns whether there was any.
+    ///
+    /// # Errors
+    /// `ReadOnly` or `Closed` if the store accepts no writes. Otherwise the error of the work. The store is
+    /// then read-only, unless only a table did not fit on the disk.
+    pub fn step_background(&self) -> Result<bool> {
+        self.core().store.health.origin.check()?;
+        let core = self.core();
+        // Scrubbing is no part of `step`, which writers call while they wait.
+        Ok(background::step(core)? || (core.committer.workers.stepped && background::scrub_step(core)))
+    }
+
     /// [Pauses](Keyspace::pause_compaction) the compactions of all keyspaces that exist now.
     ///
     /// # Errors
@@ -265,19 +252,6 @@ impl Db {
     pub fn set_compaction_rate(&self, bytes_per_second: Option<u64>) -> Result<()> {
         self.core().store.health.check_open()?;
         self.core().compaction_rate.set(bytes_per_second)
-    }
-
-    /// Does one piece of background work. Only needed if the environment leaves that work to the caller
-    /// ([`Background::Stepped`](crate::env::Background::Stepped)). Returns whether there was any.
-    ///
-    /// # Errors
-    /// `ReadOnly` or `Closed` if the store accepts no writes. Otherwise the error of the work. The store is
-    /// then read-only, unless only a table did not fit on the disk.
-    pub fn step_background(&self) -> Result<bool> {
-        self.core().store.health.origin.check()?;
-        let core = self.core();
-        // Scrubbing is no part of `step`, which writers call while they wait.
-        Ok(background::step(core)? || (core.committer.workers.stepped && background::scrub_step(core)))
     }
 
     fn for_each_keyspace(&self, change: fn(&Keyspace) -> Result<()>) -> Result<()> {

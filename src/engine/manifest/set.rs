@@ -29,6 +29,7 @@ use super::version::Version;
 use crate::encryption::{Keys, PLAIN};
 use crate::fs::filename::{BYPASSED, FileName};
 use crate::fs::{self, Env};
+use crate::lock_order::{Ranked, rank};
 use crate::options::Recovery;
 use crate::record::LogEnd;
 use crate::sync::std_lock;
@@ -72,7 +73,7 @@ pub(crate) struct VersionSet {
     /// What all files of the store are encrypted with.
     pub(crate) keys: Keys,
     /// Locked before `state`, never after it.
-    log: Mutex<Log>,
+    log: Ranked<Log, { rank::MANIFEST }>,
     state: Mutex<StoreState>,
     next_file: AtomicU64,
     next_keyspace: AtomicU32,
@@ -141,7 +142,7 @@ impl VersionSet {
             env,
             dir: dir.to_owned(),
             keys: keys.clone(),
-            log: Mutex::new(log),
+            log: Ranked::new(log),
             next_file: AtomicU64::new(state.next_file),
             next_keyspace: AtomicU32::new(state.next_keyspace),
             state: Mutex::new(state),
@@ -201,7 +202,7 @@ impl VersionSet {
     /// Like [`load`](VersionSet::load), but reads only the edits that this set lacks. It must be read-only,
     /// and its MANIFEST must still be the current one.
     pub(crate) fn load_more(&self, recovery: Recovery) -> Result<(VersionSet, LoadReport)> {
-        let Log::Loaded(number, offset) = *std_lock(&self.log) else { return Err(Error::Closed) };
+        let Log::Loaded(number, offset) = *self.log.lock() else { return Err(Error::Closed) };
         let reclaim: Arc<Reclaim> = Arc::default();
         let loaded = log::load_more(
             &*self.env,
@@ -248,9 +249,9 @@ impl VersionSet {
 
     /// Takes the state of `newer`, which was loaded later from the same store. Both must be read-only.
     pub(crate) fn take_over(&self, newer: VersionSet) {
-        let mut log = std_lock(&self.log);
+        let mut log = self.log.lock();
         if matches!(*log, Log::Loaded(..)) {
-            std::mem::swap(&mut *log, &mut std_lock(&newer.log));
+            std::mem::swap(&mut *log, &mut newer.log.lock_beside_equals());
         }
         *std_lock(&self.state) = std::mem::take(&mut std_lock(&newer.state));
         *std_lock(&self.left_tmp) = std::mem::take(&mut std_lock(&newer.left_tmp));
@@ -259,14 +260,14 @@ impl VersionSet {
     /// Replaces the record of a keyspace after loading. [`start_writing`](VersionSet::start_writing) writes
     /// it with everything else.
     pub(crate) fn change_record(&self, id: KeyspaceId, record: KeyspaceRecord) {
-        debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(..)));
+        debug_assert!(matches!(*self.log.lock(), Log::Loaded(..)));
         std_lock(&self.state).change_record(id, record);
     }
 
     /// Like [`change_record`](VersionSet::change_record), for its ages. The log must be durable up to their
     /// end by then.
     pub(crate) fn change_ages(&self, id: KeyspaceId, ages: Ages) {
-        debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(..)));
+        debug_assert!(matches!(*self.log.lock(), Log::Loaded(..)));
         let state = &mut *std_lock(&self.state);
         state.last_seqno = state.last_seqno.max(ages.newest());
         state.keyspaces.entry(id).and_modify(|keyspace| keyspace.ages = ages);
@@ -274,7 +275,7 @@ impl VersionSet {
 
     /// Like [`change_record`](VersionSet::change_record), for [`StoreState::lifetimes_changed_after`].
     pub(crate) fn change_lifetimes_after(&self, seqno: u64) {
-        debug_assert!(matches!(*std_lock(&self.log), Log::Loaded(..)));
+        debug_assert!(matches!(*self.log.lock(), Log::Loaded(..)));
         std_lock(&self.state).lifetimes_changed_after = seqno;
     }
 
@@ -284,7 +285,7 @@ impl VersionSet {
     /// # Errors
     /// `Io`.
     pub(crate) fn start_writing(&self) -> Result<()> {
-        let mut log = std_lock(&self.log);
+        let mut log = self.log.lock();
         let Log::Loaded(number, _) = *log else { return Ok(()) };
         let started = self.rewrite(number).and_then(|manifest| {
             self.finish_renames()?;
@@ -330,7 +331,7 @@ impl VersionSet {
         edit: VersionEdit,
         install: impl FnOnce(&[(KeyspaceId, Arc<Version>)]),
     ) -> Result<()> {
-        let mut log = std_lock(&self.log);
+        let mut log = self.log.lock();
         install(&self.apply(&mut log, edit)?);
         Ok(())
     }
@@ -403,18 +404,18 @@ impl VersionSet {
     /// # Errors
     /// `ReadOnly` or `Closed` if not.
     pub(crate) fn check(&self) -> Result<()> {
-        std_lock(&self.log).check()
+        self.log.lock().check()
     }
 
     /// Whether a write failed, so that the content of the MANIFEST is unknown.
     pub(crate) fn has_failed(&self) -> bool {
-        matches!(*std_lock(&self.log), Log::Failed(_) | Log::Short { .. })
+        matches!(*self.log.lock(), Log::Failed(_) | Log::Short { .. })
     }
 
     /// Whether a write failed only for a [shortage](Error::is_shortage). Edits are possible again after the
     /// set was [resumed](VersionSet::resume).
     pub(crate) fn is_short(&self) -> bool {
-        matches!(*std_lock(&self.log), Log::Short { .. })
+        matches!(*self.log.lock(), Log::Short { .. })
     }
 
     /// Accepts edits again after a shortage. The failed edit may or may not be in the old MANIFEST, so
@@ -424,7 +425,7 @@ impl VersionSet {
     /// # Errors
     /// `Io`. If the shortage lasts, the call may be repeated.
     pub(crate) fn resume(&self) -> Result<()> {
-        let mut log = std_lock(&self.log);
+        let mut log = self.log.lock();
         let Log::Short { previous, unpublished, .. } = &*log else { return Ok(()) };
         match self.rewrite(*previous) {
             Ok(manifest) => {
@@ -451,7 +452,7 @@ impl VersionSet {
 
     /// Refuses all further edits. Waits for an edit that is being written.
     pub(crate) fn close(&self) {
-        *std_lock(&self.log) = Log::Closed;
+        *self.log.lock() = Log::Closed;
     }
 
     /// Replaces MANIFEST `previous` by a new one that begins with a snapshot of the state.
@@ -512,7 +513,7 @@ impl VersionSet {
 
     /// Like [`verify`](VersionSet::verify), for CURRENT and the MANIFEST in `dir`, which may be copies.
     pub(crate) fn verify_in(&self, env: &dyn Env, dir: &Path) -> Result<()> {
-        let log = std_lock(&self.log);
+        let log = self.log.lock();
         let (mode, written) = match &*log {
             Log::Open(manifest) => (Recovery::Absolute, Some((manifest.number, manifest.len))),
             // Tolerate a torn tail. A failed write may have left one, or it was already there when the store
@@ -544,7 +545,7 @@ impl VersionSet {
     /// `Corruption`, `MissingFile`, `Io`.
     pub(crate) fn verify_mirror(&self) -> Result<()> {
         let path = |number| FileName::Mirror(number).path(&self.dir);
-        match *std_lock(&self.log) {
+        match *self.log.lock() {
             Log::Open(Manifest { number, synced, .. }) => self.check_copy(&path(number), number, synced),
             Log::Loaded(number, _) => {
                 let path = path(number);
@@ -565,7 +566,7 @@ impl VersionSet {
     /// # Errors
     /// `Io` for a shortage.
     pub(crate) fn scrub(&self) -> Result<Option<(PathBuf, Error)>> {
-        let log = std_lock(&self.log);
+        let log = self.log.lock();
         let Log::Open(Manifest { number, synced, .. }) = *log else { return Ok(None) };
         for name in [FileName::Current].into_iter().chain(FileName::of_manifest(number)) {
             let path = name.path(&self.dir);
@@ -653,7 +654,7 @@ impl VersionSet {
     /// # Errors
     /// `Io`.
     pub(crate) fn remove_debris_early(&self, debris: Vec<FileName>) -> Result<Vec<FileName>> {
-        let Log::Loaded(number, _) = *std_lock(&self.log) else { return Ok(debris) };
+        let Log::Loaded(number, _) = *self.log.lock() else { return Ok(debris) };
         if debris.is_empty() {
             return Ok(debris);
         }

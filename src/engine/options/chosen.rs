@@ -1,25 +1,13 @@
 //! [`Chosen`]: the options that were set for a keyspace, without those left at their defaults.
 //!
 //! The MANIFEST records these. An option that was not set is not recorded, so a program that opens a keyspace
-//! with [`KeyspaceOptions::new`] changes nothing. `log`, `kind` and the names of hooks are recorded
+//! with `KeyspaceOptions::new` changes nothing. `log`, `kind` and the names of hooks are recorded
 //! separately.
 
-use super::{ByLevel, CompactionStrategy, KeyspaceOptions};
+use super::{ByLevel, CompactionStrategy};
 use esker_table::codec::Compression;
 use std::fmt;
 use std::time::Duration;
-
-/// The options whose setters were called. Such an option counts as set even if its value equals the default.
-#[derive(Clone, Copy, Default)]
-pub(super) struct SetOptions {
-    pub(super) format: bool,
-    pub(super) compression: bool,
-    pub(super) filter_bits: bool,
-    pub(super) block_bytes: bool,
-    pub(super) compaction: bool,
-    pub(super) ttl: bool,
-    pub(super) log: bool,
-}
 
 /// The options that were explicitly set for a keyspace. A field is `None` if its option was not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,23 +22,6 @@ pub(crate) struct Chosen {
 }
 
 impl Chosen {
-    /// Extracts the options that were set, either by calling a setter or by assigning a non-default value to
-    /// a field.
-    pub(crate) fn of(options: &KeyspaceOptions) -> Chosen {
-        fn choice<T: Clone + PartialEq>(is_given: bool, value: &T, default: &T) -> Option<T> {
-            (is_given || value != default).then(|| value.clone())
-        }
-        let (given, default) = (options.given, KeyspaceOptions::default());
-        Chosen {
-            format: choice(given.format || !options.format.is_default, &options.format, &default.format),
-            compression: choice(given.compression, &options.compression, &default.compression),
-            filter_bits: choice(given.filter_bits, &options.filter_bits, &default.filter_bits),
-            block_bytes: choice(given.block_bytes, &options.block_bytes, &default.block_bytes),
-            compaction: choice(given.compaction, &options.compaction, &default.compaction),
-            ttl: choice(given.ttl, &options.ttl, &default.ttl),
-        }
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         *self == Chosen::default()
     }
@@ -88,21 +59,6 @@ impl Chosen {
             ttl: unless(self.ttl, &other.ttl),
         }
     }
-
-    /// Copies the options that were set into `options`.
-    pub(crate) fn put_into(self, options: &mut KeyspaceOptions) {
-        fn put<T>(is_given: &mut bool, field: &mut T, choice: Option<T>) {
-            if let Some(choice) = choice {
-                (*is_given, *field) = (true, choice);
-            }
-        }
-        put(&mut options.given.format, &mut options.format, self.format);
-        put(&mut options.given.compression, &mut options.compression, self.compression);
-        put(&mut options.given.filter_bits, &mut options.filter_bits, self.filter_bits);
-        put(&mut options.given.block_bytes, &mut options.block_bytes, self.block_bytes);
-        put(&mut options.given.compaction, &mut options.compaction, self.compaction);
-        put(&mut options.given.ttl, &mut options.ttl, self.ttl);
-    }
 }
 
 /// One line, such as `format plain, ttl 3600s`.
@@ -123,39 +79,4 @@ impl fmt::Display for Chosen {
 /// Formats the per-level values, starting at level 0 and separated by slashes.
 fn by_level<T: fmt::Display>(choices: &ByLevel<T>) -> String {
     choices.iter().map(T::to_string).collect::<Vec<_>>().join("/")
-}
-
-#[cfg(test)]
-#[cfg(not(loom))]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_was_given_is_a_choice() {
-        assert!(Chosen::of(&KeyspaceOptions::new()).is_empty());
-        let default = KeyspaceOptions::new().block_bytes(4096).no_ttl();
-        let chosen = Chosen::of(&default);
-        assert_eq!((chosen.block_bytes, chosen.ttl, chosen.format), (Some(4096), Some(None), None));
-        let mut by_field = KeyspaceOptions::new();
-        by_field.ttl = Some(Duration::from_secs(1));
-        assert_eq!(Chosen::of(&by_field).ttl, Some(by_field.ttl));
-    }
-
-    #[test]
-    fn choices_come_back_out_of_options() {
-        let options = KeyspaceOptions::new()
-            .format(ByLevel::all("plain".to_owned()))
-            .compression(ByLevel::all(Compression::None))
-            .filter_bits(ByLevel::levels([12, 8]))
-            .compaction(CompactionStrategy::tiered())
-            .ttl(Duration::from_secs(3));
-        let chosen = Chosen::of(&options);
-        let said = "format plain, compression none, filter_bits 12/8, compaction tiered runs=4 max_space_amp_percent=200, ttl 3s";
-        assert_eq!(chosen.to_string(), said);
-        let mut copy = KeyspaceOptions::new().block_bytes(100);
-        chosen.clone().put_into(&mut copy);
-        assert_eq!(Chosen::of(&copy), Chosen { block_bytes: Some(100), ..chosen.clone() });
-        let newer = Chosen::of(&KeyspaceOptions::new().no_ttl());
-        assert_eq!(newer.over(&chosen), Chosen { ttl: Some(None), ..chosen });
-    }
 }

@@ -116,7 +116,7 @@ fn keeps_records(before: &StoreState, now: &StoreState) -> bool {
 fn check_names(core: &Core, state: &StoreState) -> Result<()> {
     for old in core.all_keyspaces() {
         let is_renamed = state.keyspaces.get(&old.id).is_some_and(|new| new.record.name != old.name());
-        if is_renamed && !std_lock(&core.retention).feeds.is_empty() {
+        if is_renamed && !core.retention.lock().feeds.is_empty() {
             let what = format!("keyspace `{}` was renamed; drop the feeds of this reader first", old.name());
             return Err(Error::invalid("catch_up", what));
         }
@@ -150,7 +150,7 @@ fn publish(core: &Core, reader: &Reader, seqno: SeqNo, retention: Retention) -> 
     for keyspace in core.all_keyspaces().iter().filter(|keyspace| has_other_horizon(core, reader, keyspace)) {
         keyspace.install_ingested(keyspace.version(), seqno);
     }
-    std_lock(&core.retention).catch_up(retention);
+    core.retention.lock().catch_up(retention);
     if seqno > core.committer.visible() {
         let (_, ticket) = core.committer.allocate_seqnos(seqno, 0);
         core.committer.publish.publish(ticket);
@@ -175,7 +175,7 @@ pub(super) fn release_files(core: &Core, reader: &Reader) {
     let state = core.store.versions.state();
     let tables: BTreeSet<u64> = state.files().map(|file| file.number()).collect();
     core.caches.tables.take_over_files(&tables, |number| reader.image.table(number));
-    let retention = std_lock(&core.retention);
+    let retention = core.retention.lock();
     reader
         .image
         .keep_only(&tables, |segment| segment >= state.oldest_wal || retention.needs(FileName::Wal(segment)));

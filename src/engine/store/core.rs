@@ -15,6 +15,7 @@ use crate::event::Event;
 use crate::fs;
 use crate::fs::filename::FileName;
 use crate::keyspaces::{KeyspaceState, Keyspaces};
+use crate::lock_order::{Ranked, rank};
 use crate::manifest::{KeyspaceId, Version, VersionEdit};
 use crate::options::Durability;
 use crate::read::{ReadState, SnapshotGuard, SnapshotList};
@@ -52,7 +53,7 @@ pub(crate) struct Core {
     pub(crate) scrubber: Arc<Scrubber>,
     /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and
     /// before the locks of the log.
-    pub(crate) retention: Mutex<Retention>,
+    pub(crate) retention: Ranked<Retention, { rank::RETENTION }>,
     /// Of the continuous backup, while one runs.
     pub(crate) backup_lag: Mutex<Weak<Mutex<BackupLag>>>,
     pub(crate) unnumbered: Unnumbered,
@@ -77,25 +78,25 @@ pub(crate) struct Caches {
 #[derive(Debug, Default)]
 pub(crate) struct Locks {
     /// Held while a keyspace is created or dropped, gets ingested tables, or changes its options.
-    pub(crate) ddl: Mutex<()>,
+    pub(crate) ddl: Ranked<(), { rank::DDL }>,
     /// Held during a large commit. Locked before all others of this struct but `keys`.
-    pub(crate) large_commit: Mutex<()>,
+    pub(crate) large_commit: Ranked<(), { rank::LARGE_COMMIT }>,
     /// Held while the keys change, and while a copy notes them with the state. Locked after `copying`, and
     /// before `closing`.
-    pub(crate) keys: Mutex<()>,
+    pub(crate) keys: Ranked<(), { rank::KEYS }>,
     /// Held during a checkpoint.
-    pub(crate) copying: Mutex<()>,
+    pub(crate) copying: Ranked<(), { rank::COPYING }>,
     /// Held by the thread of a continuous backup. Otherwise the last generation of an earlier one could hide
     /// those of the next.
-    pub(crate) shipping: Mutex<()>,
+    pub(crate) shipping: Ranked<(), { rank::SHIPPING }>,
     /// Held while a backup changes the file with the identity of the store.
     pub(crate) identity: Mutex<()>,
     /// Held while the store is being closed.
-    pub(crate) closing: Mutex<()>,
+    pub(crate) closing: Ranked<(), { rank::CLOSING }>,
     /// How many checkpoints and verifications are reading the log. Segments are removed only while this is 0,
     /// under this lock.
-    pub(crate) log_readers: Mutex<usize>,
-    /// How many [`KeptFiles`](crate::tools::KeptFiles) exist. Tables are removed only while this is 0.
+    pub(crate) log_readers: Ranked<usize, { rank::LOG_READERS }>,
+    /// How many [`KeptFiles`](crate::layers::KeptFiles) exist. Tables are removed only while this is 0.
     pub(crate) table_keepers: AtomicUsize,
     /// The background work that looks at tables that it is not compacting, or removes files.
     surveys: Surveys,
@@ -268,11 +269,11 @@ impl Core {
         }
         // Held to the end, so that no reader of the log starts in between and relies on a segment that is
         // removed here.
-        let log_readers = std_lock(&self.locks.log_readers);
+        let log_readers = self.locks.log_readers.lock();
         if *log_readers > 0 {
             return;
         }
-        let (mut retention, mut is_any_kept) = (std_lock(&self.retention), false);
+        let (mut retention, mut is_any_kept) = (self.retention.lock(), false);
         for number in self.committer.forget_segments_before(self.store.versions.oldest_wal()) {
             if retention.retire(&self.store, number) {
                 is_any_kept = true;

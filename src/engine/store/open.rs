@@ -31,6 +31,7 @@ use crate::fs::{DirLock, Env, LendingEnv, LockMode, MIN_FLOOR, ReserveFile, fore
 use crate::image::Image;
 use crate::key_file;
 use crate::keyspaces::Keyspaces;
+use crate::lock_order::Ranked;
 use crate::manifest::{self, KeyspaceEdit, LoadReport, VersionEdit, VersionSet};
 use crate::metrics::Metrics;
 use crate::read::SnapshotList;
@@ -233,7 +234,7 @@ fn assemble(
         locks: Locks::default(),
         reserve: Reserve::new(reserve),
         compaction_rate: settings.compaction_rate.clone().unwrap_or_default(),
-        retention: Mutex::new(retention),
+        retention: Ranked::new(retention),
         backup_lag: Mutex::default(),
         unnumbered: Unnumbered::default(),
         directory: Directory::new(lock),

@@ -37,7 +37,7 @@ fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord {
         collector: options.collector.as_ref().map(|h| h.name().to_owned()),
         merge_operator: options.merge_operator.as_ref().map(|h| h.name().to_owned()),
         kind: options.kind.clone(),
-        own: Chosen::of(options),
+        own: options.chosen().clone(),
         ..KeyspaceRecord::default()
     }
 }
@@ -105,9 +105,11 @@ pub(super) fn keeps_unreadable(
 
 /// Removes the defaults that [`KeyspaceOptions::check`] would refuse beside the options of this keyspace.
 fn remove_conflicts(defaults: &mut KeyspaceOptions, record: &KeyspaceRecord) {
-    defaults.ttl.take_if(|_| record.fold.is_some());
-    defaults.fold.take_if(|_| record.merge_operator.is_some() || record.own.ttl.flatten().is_some());
-    defaults.collector.take_if(|_| record.merge_operator.is_some());
+    if record.fold.is_some() && defaults.ttl.is_some() {
+        *defaults = defaults.clone().no_ttl();
+    }
+    defaults.values.fold.take_if(|_| record.merge_operator.is_some() || record.own.ttl.flatten().is_some());
+    defaults.values.collector.take_if(|_| record.merge_operator.is_some());
 }
 
 /// Adds `chosen` to the keyspace's own options, and notes which of the builder's options `by_name` are
@@ -143,15 +145,15 @@ pub(crate) fn create(
     let mut record = created(registry, record_of(name, options));
     let mut given = Given::by(settings, registry, name, Some(&record))?;
     let (Given::Own(hooks) | Given::Defaults(hooks)) = &mut given;
-    hooks.filter = options.filter.clone().or(hooks.filter.take());
-    hooks.fold = options.fold.clone().or(hooks.fold.take());
-    hooks.collector = options.collector.clone().or(hooks.collector.take());
-    hooks.merge_operator = options.merge_operator.clone().or(hooks.merge_operator.take());
-    hooks.fifo_tables = options.fifo_tables.or(hooks.fifo_tables);
-    hooks.keep_unreadable |= options.keep_unreadable;
+    hooks.values.filter = options.filter.clone().or(hooks.values.filter.take());
+    hooks.values.fold = options.fold.clone().or(hooks.values.fold.take());
+    hooks.values.collector = options.collector.clone().or(hooks.values.collector.take());
+    hooks.values.merge_operator = options.merge_operator.clone().or(hooks.values.merge_operator.take());
+    hooks.values.fifo_tables = options.fifo_tables.or(hooks.fifo_tables);
+    hooks.values.keep_unreadable |= options.keep_unreadable;
     if let Given::Own(by_name) = &given {
-        let by_name = Chosen::of(by_name);
-        choose(&mut record, Chosen::of(options).over(&by_name), &by_name);
+        let by_name = by_name.chosen().clone();
+        choose(&mut record, options.chosen().clone().over(&by_name), &by_name);
     }
     apply(settings, registry, &record, given)
 }
@@ -186,9 +188,10 @@ pub(super) fn reopen(
         // A keyspace cannot be written without the fold and the collector that it took from the defaults when
         // it was created.
         let (defaults, names) = (&settings.keyspace_defaults, record_of("", &settings.keyspace_defaults));
-        own.fold = own.fold.take().or(defaults.fold.clone().filter(|_| names.fold == recorded.fold));
+        own.values.fold =
+            own.values.fold.take().or(defaults.fold.clone().filter(|_| names.fold == recorded.fold));
         let collector = defaults.collector.clone().filter(|_| names.collector == recorded.collector);
-        own.collector = own.collector.take().or(collector);
+        own.values.collector = own.values.collector.take().or(collector);
     }
     let mut record = KeyspaceRecord { keeps_ages: false, ..recorded.clone() };
     if let Given::Own(by_name) = &given
@@ -196,7 +199,7 @@ pub(super) fn reopen(
         && !recorded.notes_overruled
     {
         // Release 0.1.1 did not record what a call had set. So a wider limit counts as set by one.
-        record.overruled = recorded.narrower_among(&Chosen::of(by_name)).over(&recorded.overruled);
+        record.overruled = recorded.narrower_among(by_name.chosen()).over(&recorded.overruled);
         record.notes_overruled = true;
     }
     if !settings.keep_changed_options {
@@ -254,14 +257,14 @@ fn apply(
     let mut record = recorded.clone();
     let given = match given {
         Given::Own(mut given) => {
-            given.by_name = Chosen::of(&given);
+            given.by_name = given.chosen().clone();
             choose(&mut record, given.by_name.clone().without(&recorded.overruled), &given.by_name);
             record.inherited = Chosen::default();
             given
         }
         Given::Defaults(mut given) => {
             given.by_name = Chosen::default();
-            let chosen = Chosen::of(&given);
+            let chosen = given.chosen().clone();
             if !chosen.is_empty() {
                 record.inherited = chosen;
             }
@@ -272,7 +275,7 @@ fn apply(
     name_hooks(&mut record, &given);
     let mut options = in_force(registry, &record, &given);
     // In memory, dead values would cost more than copying the live ones does.
-    options.may_separate = !settings.is_in_memory && registry.has_own_dict();
+    options.keeps_values_inside = settings.is_in_memory || !registry.has_own_dict();
     if !settings.read_only {
         check_hooks(recorded, &given)?;
         check_writable(registry, &record.name, &options)?;
@@ -296,7 +299,7 @@ pub(crate) fn change(
         let name = &recorded.name;
         Err(Error::invalid(option, format!("keyspace `{name}` is open, and was created {is}; leave it so")))
     };
-    if given.chosen_log().is_some_and(|log| log != recorded.log) {
+    if given.chosen_log.is_some_and(|log| log != recorded.log) {
         return fixed("log", if recorded.log { "with a log" } else { "without a log" });
     }
     if !given.kind.is_empty() && given.kind != recorded.kind {
@@ -320,11 +323,12 @@ pub(crate) fn change(
     record.filter = hooks.filter.or(record.filter);
     let mut together = current.clone();
     if given.filter.is_some() {
-        together.filter.clone_from(&given.filter);
+        together.values.filter.clone_from(&given.filter);
     }
-    together.merge_operator = together.merge_operator.or_else(|| given.merge_operator.clone());
-    together.fifo_tables = given.fifo_tables.or(together.fifo_tables);
-    together.keep_unreadable |= given.keep_unreadable;
+    together.values.merge_operator =
+        together.values.merge_operator.take().or_else(|| given.merge_operator.clone());
+    together.values.fifo_tables = given.fifo_tables.or(together.fifo_tables);
+    together.values.keep_unreadable |= given.keep_unreadable;
     let options = in_force(registry, &record, &together);
     check_writable(registry, &record.name, &options)?;
     Ok((record, options))
@@ -343,21 +347,22 @@ fn name_hooks(record: &mut KeyspaceRecord, given: &KeyspaceOptions) {
 fn in_force(registry: &FormatRegistry, record: &KeyspaceRecord, given: &KeyspaceOptions) -> KeyspaceOptions {
     let mut options = KeyspaceOptions::new();
     if !record.prefers_dict || !registry.has_own_dict() {
-        options.format = ByLevel::all("block".to_owned());
+        options = options.format(ByLevel::all("block".to_owned()));
     }
-    options.log = record.log;
-    options.kind.clone_from(&record.kind);
-    options.filter.clone_from(&given.filter);
-    options.fold.clone_from(&given.fold);
-    options.collector.clone_from(&given.collector);
+    if !record.log {
+        options = options.log(false);
+    }
+    options.values.kind.clone_from(&record.kind);
+    options.values.filter.clone_from(&given.filter);
+    options.values.fold.clone_from(&given.fold);
+    options.values.collector.clone_from(&given.collector);
     let built_in = || operator::by_name(record.merge_operator.as_deref()?);
-    options.merge_operator = given.merge_operator.clone().or_else(built_in);
-    options.fifo_tables = given.fifo_tables;
-    options.keep_unreadable = given.keep_unreadable;
+    options.values.merge_operator = given.merge_operator.clone().or_else(built_in);
+    options.values.fifo_tables = given.fifo_tables;
+    options.values.keep_unreadable = given.keep_unreadable;
     options.by_name.clone_from(&given.by_name);
-    options.may_separate = given.may_separate;
-    record.own.clone().over(&record.inherited).put_into(&mut options);
-    options
+    options.keeps_values_inside = given.keeps_values_inside;
+    options.with(record.own.clone().over(&record.inherited))
 }
 
 /// Rejects a merge operator that differs from the recorded one, because it would misread the stored operands.

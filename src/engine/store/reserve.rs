@@ -26,6 +26,7 @@
 use crate::compaction::dead_space::DELETE_BYTES;
 use crate::error::Result;
 use crate::fs::{MIN_FLOOR, MIN_PIECE, ReserveFile};
+use crate::lock_order::{Ranked, rank};
 use crate::manifest::{SortedRun, Version};
 use crate::sync::std_lock;
 use crate::write::committer::Committer;
@@ -85,10 +86,10 @@ pub(crate) struct Reserve {
     updated: Mutex<(Duration, u64)>,
     pub(crate) attempts: Attempts,
     /// Held by a compaction that may need the reserve, which has room for only one. Locked after its claim.
-    pub(crate) in_use: Mutex<()>,
+    pub(crate) in_use: Ranked<(), { rank::IN_USE }>,
     /// Held by a compaction from its look at the disk to its promise, so that no two count on the same bytes.
     /// Locked after `in_use`.
-    pub(crate) promising: Mutex<()>,
+    pub(crate) promising: Ranked<(), { rank::PROMISING }>,
 }
 
 /// The attempts to free space.
@@ -167,8 +168,8 @@ impl Reserve {
             is_overstated: AtomicBool::new(false),
             updated: Mutex::default(),
             attempts: Attempts::default(),
-            in_use: Mutex::default(),
-            promising: Mutex::default(),
+            in_use: Ranked::default(),
+            promising: Ranked::default(),
         }
     }
 
@@ -320,7 +321,7 @@ impl Reserve {
 
     /// Keeps writers and other compactions from the `bytes` that a compaction may write.
     pub(crate) fn promise(&self, bytes: u64) -> Promise<'_> {
-        debug_assert!(self.promising.try_lock().is_err(), "two compactions may count on the same bytes");
+        debug_assert!(self.promising.try_lock().is_none(), "two compactions may count on the same bytes");
         self.promised.fetch_add(bytes, Relaxed);
         self.file.allowed.store(0, Relaxed);
         Promise { total: &self.promised, bytes }

@@ -8,7 +8,7 @@ use crate::event::EventListener;
 use crate::fs::{Background, Env, LocalEnv};
 #[cfg(not(loom))]
 use crate::memtable::Memtable;
-use crate::options::{ByLevel, Chosen, Durability, KeyspaceOptions, Recovery, TableIo};
+use crate::options::{ByLevel, Durability, KeyspaceOptions, Recovery, TableIo};
 use crate::record::MAX_PAYLOAD_LEN;
 use crate::sorted::FlatMap;
 use crate::tables::{Cache, FormatRegistry};
@@ -219,7 +219,7 @@ impl Settings {
 
 /// Refuses formats that are unknown or cannot be written. The default always stands for a built-in format.
 pub(crate) fn check_formats(registry: &FormatRegistry, options: &KeyspaceOptions) -> Result<()> {
-    for name in Chosen::of(options).format.iter().flat_map(ByLevel::iter) {
+    for name in options.chosen().format.iter().flat_map(ByLevel::iter) {
         let capabilities = registry.by_name(name)?.capabilities();
         if !(capabilities.write && capabilities.deletes && capabilities.versions) {
             let what = format!(

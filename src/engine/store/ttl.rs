@@ -13,7 +13,6 @@ use crate::compaction::Expired;
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{Ages, KeyspaceEdit, VersionEdit};
-use crate::sync::{std_lock, std_try_lock};
 use esker_table::SeqNo;
 
 /// The sequence number up to which entries of this keyspace have expired by now. 0 if none have.
@@ -42,8 +41,8 @@ pub(crate) fn follow_clock(core: &Core, keyspace: &KeyspaceState) -> Result<()> 
         return Ok(());
     }
     // Their holders record ages too, and may wait for background work. A later step tries again.
-    let Some(_ddl) = std_try_lock(&core.locks.ddl) else { return Ok(()) };
-    let Some(_flushing) = std_try_lock(&keyspace.flushing) else { return Ok(()) };
+    let Some(_ddl) = core.locks.ddl.try_lock() else { return Ok(()) };
+    let Some(_flushing) = keyspace.flushing.try_lock() else { return Ok(()) };
     if keyspace.is_dropped() || core.store.health.check_writable().is_err() {
         return Ok(());
     }
@@ -109,7 +108,7 @@ pub(crate) fn change_ttl(
     edit: KeyspaceEdit,
 ) -> Result<()> {
     // A flush could replace the recorded ages by older ones.
-    let _flushing = std_lock(&keyspace.flushing);
+    let _flushing = keyspace.flushing.lock();
     let _pause = core.committer.pause();
     core.sync_log()?;
     let newest = core.committer.visible();

@@ -22,7 +22,6 @@ use crate::options::Recovery;
 use crate::record::{LogKind, Salvage};
 use crate::store::directory::{UNFINISHED_CHECKPOINT, create_dir, sync_parent};
 use crate::store::{Core, known_log};
-use crate::sync::std_lock;
 use crate::wal::{self, LogFiles};
 use esker_table::SeqNo;
 use std::path::{Path, PathBuf};
@@ -33,14 +32,14 @@ pub(super) struct KeepLog<'a>(&'a Core);
 impl<'a> KeepLog<'a> {
     /// Prevents the removal of log segments until the returned guard is dropped.
     pub(super) fn new(core: &'a Core) -> KeepLog<'a> {
-        *std_lock(&core.locks.log_readers) += 1;
+        *core.locks.log_readers.lock() += 1;
         KeepLog(core)
     }
 }
 
 impl Drop for KeepLog<'_> {
     fn drop(&mut self) {
-        *std_lock(&self.0.locks.log_readers) -= 1;
+        *self.0.locks.log_readers.lock() -= 1;
         // Does nothing if another checkpoint or verification still reads the log.
         self.0.remove_old_segments();
     }
@@ -82,7 +81,7 @@ fn checkpoint(core: &Core, to: &Path) -> Result<()> {
     if core.read_only { health.check_open() } else { health.check_writable() }?;
     // One checkpoint at a time. A concurrent checkpoint to the same path would mistake our temporary files
     // for leftovers of a crash.
-    let _one = std_lock(&core.locks.copying);
+    let _one = core.locks.copying.lock();
     let env = core.store.env.as_ref();
     // Make `to` absolute, so that it keeps its meaning if the working directory changes during the copy.
     // There is a second reason: the environment resolves every path that starts with the store's path inside
@@ -146,7 +145,7 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
     );
     moment.state.files().try_for_each(|file| link(core, file, tmp))?;
     copy_log(core, &moment.segments, &moment.state, Recovery::Absolute, tmp)?;
-    std_lock(&core.retention).for_a_copy().write(env, tmp, &moment.keys)?;
+    core.retention.lock().for_a_copy().write(env, tmp, &moment.keys)?;
     key_file::save(env, tmp, &moment.keys)?;
     manifest::write_store(env, tmp, &moment.keys, &moment.state).map(drop)
 }
@@ -158,7 +157,7 @@ fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     let (state, keys) = (core.store.versions.state(), resting_keys(core)?);
     sync_resting(core)?;
     state.files().try_for_each(|file| link(core, file, tmp))?;
-    std_lock(&core.retention).for_a_copy().write(env, tmp, &keys)?;
+    core.retention.lock().for_a_copy().write(env, tmp, &keys)?;
     key_file::save(env, tmp, &keys)?;
     let current = copy_manifest(core, env, tmp)?;
     write_mirror(env, tmp, current)?;
@@ -255,7 +254,7 @@ impl Moment {
     /// log](KeepLog).
     pub(super) fn of(core: &Core) -> Result<Moment> {
         let (env, dir) = (core.store.env.as_ref(), &core.store.dir);
-        let _keys_stay = std_lock(&core.locks.keys);
+        let _keys_stay = core.locks.keys.lock();
         // Entries that are not logged must be in tables. Most of them are flushed now, before writers have to
         // wait.
         background::flush_unlogged(core)?;

@@ -15,24 +15,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The size at which tables of a run are cut, in bytes.
-pub(super) const TABLE_BYTES: u64 = 64 << 20;
+pub(crate) const TABLE_BYTES: u64 = 64 << 20;
 
 /// Where the new files are created.
-pub(super) struct Output<'a> {
-    pub(super) env: &'a dyn Env,
-    pub(super) dir: &'a Path,
-    pub(super) keys: &'a Keys,
-    pub(super) next_file: AtomicU64,
+pub(crate) struct Output<'a> {
+    pub(crate) env: &'a dyn Env,
+    pub(crate) dir: &'a Path,
+    pub(crate) keys: &'a Keys,
+    pub(crate) next_file: AtomicU64,
 }
 
 impl Output<'_> {
-    pub(super) fn number(&self) -> u64 {
+    pub(crate) fn number(&self) -> u64 {
         self.next_file.fetch_add(1, Ordering::Relaxed)
     }
 
     /// A guard for a new table. It has no effect here, because no table becomes obsolete before the store is
     /// opened for writing.
-    pub(super) fn guard(&self, number: u64) -> Arc<FileGuard> {
+    pub(crate) fn guard(&self, number: u64) -> Arc<FileGuard> {
         FileGuard::new(number, Arc::default())
     }
 
@@ -42,7 +42,7 @@ impl Output<'_> {
     ///
     /// # Errors
     /// `Io`.
-    pub(super) fn write_tables(
+    pub(crate) fn write_tables(
         &self,
         keyspace: (KeyspaceId, &KeyspaceRecord),
         next: &mut dyn FnMut() -> Option<Entry>,

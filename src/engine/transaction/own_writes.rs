@@ -247,7 +247,8 @@ impl OwnWrites {
                 _ => None,
             };
         let Some(newest) = newest else { return Ok(value) };
-        let operator = keyspace.options().merge_operator.as_deref();
+        let options = keyspace.options();
+        let operator = options.merge_operator.as_deref();
         let merged = read::apply(operator, key, value.as_ref().map(|value| &*value.bytes), &operands)?;
         if let Some(older) = base.map(|(at, ..)| at) {
             self.merged.remove(&older);

@@ -4,7 +4,7 @@ use super::key::{AsKey, Key, KeyWriter};
 use super::keyspace::{Typed, bytes_of, operand_of};
 use super::value::Value;
 use crate::api::IngestWriter;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::expiry::Expiry;
 use std::fmt;
 
@@ -57,14 +57,6 @@ impl<K: Key, V: Value + ?Sized> Typed<K, V> {
         &self,
         fill: impl FnOnce(&mut TypedIngestWriter<'_, '_, K, V>) -> Result<()>,
     ) -> Result<u64> {
-        self.try_ingest(fill)
-    }
-
-    /// Like [`ingest`](Typed::ingest), but `fill` may fail with an error of the program's own.
-    pub fn try_ingest<E: From<Error>>(
-        &self,
-        fill: impl FnOnce(&mut TypedIngestWriter<'_, '_, K, V>) -> Result<(), E>,
-    ) -> Result<u64, E> {
-        self.raw().try_ingest(|raw| fill(&mut TypedIngestWriter { keyspace: self, raw }))
+        self.raw().ingest(|raw| fill(&mut TypedIngestWriter { keyspace: self, raw }))
     }
 }

@@ -97,7 +97,9 @@ impl Db {
         match self.keyspace(name) {
             Ok(keyspace) => options.merge_operator.clone().filter(|_| keyspace.operator_name().is_none()),
             // The creation itself reports any error.
-            Err(_) => recorded::create(&core.settings, &core.formats, name, options).ok()?.1.merge_operator,
+            Err(_) => {
+                recorded::create(&core.settings, &core.formats, name, options).ok()?.1.values.merge_operator
+            }
         }
     }
 }

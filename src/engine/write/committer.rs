@@ -27,10 +27,11 @@ use crate::conflicts::{KeyLocks, ReadSet, Reservations};
 use crate::context::StoreContext;
 use crate::error::{Error, Result};
 use crate::keyspaces::{KeyspaceState, Keyspaces};
+use crate::lock_order::{Guard, Ranked, rank};
 use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::record::MAX_PAYLOAD_LEN;
-use crate::sync::{Condvar, Mutex, MutexGuard, Ordering, lock, wait, yield_now};
+use crate::sync::{Condvar, Ordering, yield_now};
 use crate::wal::{Lsn, Segment};
 use crate::watches::Watch;
 use crate::workers::Workers;
@@ -42,7 +43,7 @@ use std::sync::Arc;
 #[repr(C, align(128))]
 pub(crate) struct Committer {
     /// The commit lock.
-    pub(super) state: Mutex<CommitState>,
+    pub(super) state: Ranked<CommitState, { rank::COMMIT }>,
     pub(crate) store: Arc<StoreContext>,
     pub(crate) limits: WriteLimits,
     pub(crate) workers: Arc<Workers>,
@@ -127,7 +128,7 @@ impl Committer {
             store,
             limits,
             workers,
-            state: Mutex::new(state),
+            state: Ranked::new(state),
             resumed: Condvar::new(),
             publish: PublishQueue::new(last_seqno),
             hidden: HiddenWrites::new(last_seqno),
@@ -222,12 +223,12 @@ impl Committer {
 
     /// Takes the commit lock at a moment when a write with these reads may be appended.
     #[inline]
-    fn lock_for(&self, reads: Option<&mut ReadSet>, no_stall: bool) -> Result<MutexGuard<'_, CommitState>> {
+    fn lock_for(&self, reads: Option<&mut ReadSet>, no_stall: bool) -> Result<Guard<'_, CommitState>> {
         let mut state;
         if let Some(reads) = reads {
             state = self.lock_checked(reads, Some(no_stall))?;
         } else {
-            state = lock(&self.state);
+            state = self.state.lock();
             if state.pauses > 0 {
                 state = self.wait_unpaused(state, no_stall)?;
             }
@@ -241,7 +242,7 @@ impl Committer {
     #[inline(always)]
     fn append(
         &self,
-        mut state: MutexGuard<'_, CommitState>,
+        mut state: Guard<'_, CommitState>,
         ops: &Ops<'_>,
         demand: &mut Demand,
         request: &mut Request<'_>,
@@ -358,9 +359,9 @@ impl Committer {
     #[cold]
     pub(super) fn wait_unpaused<'a>(
         &'a self,
-        mut state: MutexGuard<'a, CommitState>,
+        mut state: Guard<'a, CommitState>,
         no_stall: bool,
-    ) -> Result<MutexGuard<'a, CommitState>> {
+    ) -> Result<Guard<'a, CommitState>> {
         let why = "an ingest, a checkpoint or a similar operation holds up writes";
         while state.pauses > 0 {
             if no_stall {
@@ -368,11 +369,11 @@ impl Committer {
             }
             let stall = self.backpressure.stall(why);
             while state.pauses > 0 {
-                state = wait(&self.resumed, state);
+                state = state.wait(&self.resumed);
             }
             drop(state);
             drop(stall);
-            state = lock(&self.state);
+            state = self.state.lock();
         }
         Ok(state)
     }
@@ -420,7 +421,7 @@ impl Committer {
     pub(crate) fn add_keyspace(&self, keyspace: Arc<KeyspaceState>, first_segment: Option<u64>) {
         let mem = keyspace.memtable();
         let bytes = mem.bytes_used();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let id = keyspace.id;
         let bytes_of_others = state.active_bytes;
         state.active_bytes += bytes;
@@ -431,7 +432,7 @@ impl Committer {
 
     /// Removes a dropped keyspace.
     pub(crate) fn remove_keyspace(&self, id: KeyspaceId) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.expiry_conflicts.forget(id);
         if let Some(active) = state.active.remove(&id) {
             state.active_bytes = state.active_bytes.saturating_sub(active.bytes);
@@ -440,13 +441,13 @@ impl Committer {
 
     /// The bytes in active memtables.
     pub(crate) fn active_bytes(&self) -> usize {
-        lock(&self.state).active_bytes
+        self.state.lock().active_bytes
     }
 
     /// Blocks new writes until the guard is dropped. Returns once all writes in progress are visible.
     pub(crate) fn pause(&self) -> Pause<'_> {
         let last = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             state.pauses += 1;
             state.next_seqno - 1
         };
@@ -458,7 +459,7 @@ impl Committer {
     /// Assigns `count` sequence numbers to a change that is in no memtable, and returns the last. They lie
     /// above `skipped`, which may be ahead of the store. Writers must be paused.
     pub(crate) fn allocate_seqnos(&self, skipped: SeqNo, count: u64) -> (SeqNo, Ticket) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let after = state.next_seqno - 1;
         let seqno = skipped.max(after) + count;
         state.next_seqno = seqno + 1;
@@ -477,7 +478,7 @@ pub(crate) struct Pause<'a> {
 
 impl Drop for Pause<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.committer.state);
+        let mut state = self.committer.state.lock();
         state.pauses -= 1;
         // A store closes during a pause.
         if self.committer.store.health.check_open().is_err() {

@@ -27,7 +27,7 @@ use super::in_place::must_prepare;
 use super::log::{KEEP_BUFFER, LogWriter, clear_for_reuse};
 use crate::error::{Error, Result};
 use crate::options::Durability;
-use crate::sync::{Ordering, lock, try_lock};
+use crate::sync::Ordering;
 use crate::wal::LogPlace;
 use crate::wal::Lsn;
 use esker_table::SeqNo;
@@ -53,7 +53,7 @@ impl Committer {
             return Ok(());
         }
         let Some(writer) = &self.log.writer else { return Ok(()) };
-        let mut writer = lock(writer);
+        let mut writer = writer.lock();
         if self.has_written(&mut writer, lsn) {
             return Ok(());
         }
@@ -87,7 +87,7 @@ impl Committer {
     pub(super) fn try_write_to_os(&self, lsn: Lsn) -> Result<bool> {
         let is_written = || self.log.written.load(Ordering::Acquire) >= lsn;
         let Some(writer) = self.log.writer.as_ref().filter(|_| !is_written()) else { return Ok(true) };
-        let Some(mut writer) = try_lock(writer).filter(|writer| !self.has_open_places(writer)) else {
+        let Some(mut writer) = writer.try_lock().filter(|writer| !self.has_open_places(writer)) else {
             return Ok(false);
         };
         if !self.has_written(&mut writer, lsn) {
@@ -102,7 +102,7 @@ impl Committer {
     /// Writes the log's buffer to the operating system if it has become large. Called after writes that no
     /// thread waits for.
     pub(crate) fn write_large_buffer(&self, lsn: Lsn) -> Result<()> {
-        let unwritten = lock(&self.state).log.unwritten();
+        let unwritten = self.state.lock().log.unwritten();
         if unwritten > KEEP_BUFFER / 4 { self.try_write_to_os(lsn).map(|_| ()) } else { Ok(()) }
     }
 
@@ -111,7 +111,7 @@ impl Committer {
     pub(super) fn write_buffer(&self, writer: &mut LogWriter, may_create: bool) -> Result<()> {
         assert!(!writer.is_leased, "other threads may be writing to the segment");
         let (closed, number, end) = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             let buffer = &mut state.log;
             if !may_create && !buffer.closed.is_empty() {
                 return Ok(());
@@ -184,7 +184,7 @@ impl Committer {
         let Some(writer) = &self.log.writer else { return Ok(()) };
         let (synced, mut last_seqno) = (|| self.log.synced.load(Ordering::Acquire), 0);
         let appended = || {
-            let buffer = &lock(&self.state).log;
+            let buffer = &self.state.lock().log;
             last_seqno = buffer.logged;
             buffer.appended
         };
@@ -214,7 +214,7 @@ impl Committer {
             self.store.metrics.write.fsyncs.add(1);
         }
         let proof = {
-            let buffer = &mut lock(&self.state).log;
+            let buffer = &mut self.state.lock().log;
             buffer.synced = (segment.number(), offset);
             self.hidden.show_up_to(target, if target >= turn.covers { last_seqno } else { 0 });
             // Recovery treats closed segments as synced only if a later record proves it. Append an empty
@@ -237,26 +237,26 @@ impl Committer {
 
     /// Returns the end of the log, as a log position, a segment number and an offset in that segment.
     pub(crate) fn log_end(&self) -> (Lsn, u64, u64) {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         (state.log.appended, state.log.segment, state.log.offset)
     }
 
     /// Like [`log_end`](Committer::log_end), with the last sequence number that was assigned by then, and the
     /// last one that has a record, or 0.
     pub(crate) fn log_end_and_seqnos(&self) -> (Lsn, LogPlace, SeqNo, SeqNo) {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         (state.log.appended, state.log.end(), state.next_seqno - 1, state.log.logged)
     }
 
     /// Notes that all records from the sequence number `since` on come after `place`, which lies between two
     /// records.
     pub(crate) fn add_to_log_index(&self, since: SeqNo, place: LogPlace) {
-        lock(&self.state).log.index.add(since, place);
+        self.state.lock().log.index.add(since, place);
     }
 
     /// The last known offset in `segment` from which a reader gets all records from `since` on.
     pub(crate) fn indexed_offset(&self, since: SeqNo, segment: u64) -> Option<u64> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         if since == state.next_seqno && segment == state.log.segment {
             return Some(state.log.offset);
         }
@@ -266,6 +266,6 @@ impl Committer {
     /// The segment and the offset up to which the log is synced, including all older segments that recovery
     /// needs.
     pub(crate) fn synced_end(&self) -> (u64, u64) {
-        lock(&self.state).log.synced
+        self.state.lock().log.synced
     }
 }

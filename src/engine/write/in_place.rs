@@ -15,7 +15,8 @@
 use super::committer::Committer;
 use super::log::{LeaseEnd, LogBuffer, LogWriter, Place};
 use crate::fs::STRETCH;
-use crate::sync::{Mutex, MutexGuard, Ordering, lock};
+use crate::lock_order::{Guard, Ranked, rank};
+use crate::sync::{Ordering, lock};
 use crate::wal::Lsn;
 use std::ops::Range;
 
@@ -31,8 +32,11 @@ pub(super) fn must_prepare(written: &Range<u64>) -> bool {
 
 impl Committer {
     /// Takes the writer's lock, and ends the lease.
-    pub(super) fn lock_writer<'a>(&self, writer: &'a Mutex<LogWriter>) -> MutexGuard<'a, LogWriter> {
-        let mut writer = lock(writer);
+    pub(super) fn lock_writer<'a>(
+        &self,
+        writer: &'a Ranked<LogWriter, { rank::LOG_WRITER }>,
+    ) -> Guard<'a, LogWriter> {
+        let mut writer = writer.lock();
         self.end_lease(&mut writer);
         writer
     }
@@ -41,7 +45,7 @@ impl Committer {
     #[inline]
     pub(super) fn lease_if_due(&self, writer: &mut LogWriter, before: Lsn) {
         if self.is_lease_due(writer, before) {
-            self.begin_lease(writer, &mut lock(&self.state).log);
+            self.begin_lease(writer, &mut self.state.lock().log);
         }
     }
 
@@ -65,20 +69,20 @@ impl Committer {
 
     /// Whether the end of the lease would have to wait now.
     pub(super) fn has_open_places(&self, writer: &LogWriter) -> bool {
-        writer.is_leased && lock(&self.state).log.last_placed > self.visible()
+        writer.is_leased && self.state.lock().log.last_placed > self.visible()
     }
 
     /// The position up to which the log must be written for all visible commits. 0 if their writers have done
     /// that.
     pub(super) fn unwritten_end(&self) -> Lsn {
-        let buffer = &lock(&self.state).log;
+        let buffer = &self.state.lock().log;
         if buffer.lease.is_some() && buffer.records.is_empty() { 0 } else { buffer.appended }
     }
 
     #[inline]
     pub(super) fn end_lease(&self, writer: &mut LogWriter) {
         if writer.is_leased {
-            let end = lock(&self.state).log.end_lease();
+            let end = self.state.lock().log.end_lease();
             self.settle_lease(writer, end);
         }
     }
@@ -113,7 +117,7 @@ impl Committer {
     /// Takes the preparation of pages off the writers. Only a store with a sync thread of its own does this.
     pub(super) fn prepare_ahead(&self) {
         let Some(writer) = &self.log.writer else { return };
-        let segment = lock(writer).segment.clone();
+        let segment = writer.lock().segment.clone();
         if let Some(pages) = segment.ready_pages() {
             pages.prepare_ahead();
         }

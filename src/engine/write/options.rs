@@ -83,14 +83,4 @@ impl WriteOptions {
         self.unlogged = yes;
         self
     }
-
-    /// Sets whether the write succeeds where a store in memory would fail with
-    /// [`Error::Full`](crate::Error::Full). The store then exceeds its limit. On a [full
-    /// disk](crate#a-full-disk), it may use a part of the reserve. This is for a write that must come before
-    /// a larger delete.
-    #[must_use]
-    pub fn unlimited(mut self, yes: bool) -> Self {
-        self.unlimited = yes;
-        self
-    }
 }

@@ -18,7 +18,7 @@ use crate::error::Result;
 use crate::event::Event;
 use crate::manifest::VersionEdit;
 use crate::record::segment_features;
-use crate::sync::{Ordering, lock, std_lock};
+use crate::sync::{Ordering, std_lock};
 use crate::wal::Segment;
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ impl Committer {
             writer.unsynced[0].sync().inspect_err(|error| self.fail(error))?;
             writer.unsynced.remove(0);
         }
-        let (len, mut prepared) = (writer.segment.len(), lock(&self.log.next));
+        let (len, mut prepared) = (writer.segment.len(), self.log.next.lock());
         let next = match prepared.take_if(|next| next.number() == number) {
             Some(next) => next,
             None => {
@@ -68,7 +68,7 @@ impl Committer {
         self.log.open_files.add(&closed);
         self.log.current.store(number, Ordering::Relaxed);
         if let Some(offered) =
-            lock(&self.state).log.value_segments.iter_mut().find(|one| one.number == before)
+            self.state.lock().log.value_segments.iter_mut().find(|one| one.number == before)
         {
             offered.file = Some(closed.clone());
         }
@@ -111,7 +111,7 @@ impl Committer {
         let mut writer = self.lock_writer(writer);
         self.store.health.check_writable()?;
         {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             if !shall(&state) {
                 return Ok(());
             }
@@ -130,7 +130,7 @@ impl Committer {
     /// Syncs the log, and switches to a segment that is created during this call.
     pub(crate) fn begin_new_segment(&self) -> Result<()> {
         // The next segment's link can only describe a segment that has a record, so append an empty one.
-        let end = lock(&self.state).log.append_payload(&[]);
+        let end = self.state.lock().log.append_payload(&[]);
         self.sync_under_locks(end)?;
         // A prepared segment may have been created earlier.
         self.rotate_if(|state| state.log.next.is_some())?;
@@ -148,8 +148,8 @@ impl Committer {
         let (current, next) = {
             // The writer switches files only under its lock. If the writer is on the newest segment, that
             // segment's file exists, and it is safe to create the next one.
-            let writer = lock(writer);
-            let mut state = lock(&self.state);
+            let writer = writer.lock();
+            let mut state = self.state.lock();
             let buffer = &mut state.log;
             let is_due = buffer.holds_records() && buffer.is_nearly_full(self.limits.segment_bytes);
             if !is_due || writer.segment.number() != buffer.segment {
@@ -170,9 +170,9 @@ impl Committer {
     /// Prepares segment `next`, the only possible successor of `current`. Returns whether a segment is
     /// prepared.
     fn prepare_segment(&self, next: u64, current: u64) -> Result<bool> {
-        let mut prepared = lock(&self.log.next);
+        let mut prepared = self.log.next.lock();
         // Stop if a writer has closed the segment, or if another thread has prepared the next one.
-        if lock(&self.state).log.next != Some(next) || prepared.is_some() {
+        if self.state.lock().log.next != Some(next) || prepared.is_some() {
             return Ok(prepared.is_some());
         }
         let created = match self.create_segment(next, current) {
@@ -258,10 +258,10 @@ impl Committer {
     pub(crate) fn forget_segments_before(&self, oldest: u64) -> Vec<u64> {
         if let Some(writer) = &self.log.writer {
             let is_old = |segment: &mut Arc<Segment>| segment.number() < oldest;
-            let unsynced: Vec<_> = lock(writer).unsynced.extract_if(.., is_old).collect();
+            let unsynced: Vec<_> = writer.lock().unsynced.extract_if(.., is_old).collect();
             let untrimmed: Vec<_> = std_lock(&self.log.untrimmed).extract_if(.., is_old).collect();
             let offered: Vec<_> =
-                lock(&self.state).log.value_segments.extract_if(.., |one| one.number < oldest).collect();
+                self.state.lock().log.value_segments.extract_if(.., |one| one.number < oldest).collect();
             // These files are closed and unmapped here, after the locks were released.
             drop((unsynced, untrimmed, offered));
         }
@@ -294,7 +294,7 @@ impl Committer {
             self.trim(&self.lock_writer(writer).segment);
         }
         let (end, segment, offset) = {
-            let buffer = &mut lock(&self.state).log;
+            let buffer = &mut self.state.lock().log;
             (buffer.append_payload(&[]), buffer.segment, buffer.offset)
         };
         self.sync_under_locks(end)?;

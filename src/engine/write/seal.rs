@@ -12,7 +12,7 @@ use crate::manifest::KeyspaceId;
 use crate::memtable::Memtable;
 use crate::options::Compression;
 use crate::sorted::FlatMap;
-use crate::sync::{lock, std_lock};
+use crate::sync::std_lock;
 use crate::value_tables::value_compression;
 use crate::wal::ValueSegment;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl Committer {
 
     /// Like [`seal_largest`](Committer::seal_largest), for a caller without the commit lock.
     pub(crate) fn seal_largest_now(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.active_bytes > 0 {
             self.seal_largest(&mut state);
             self.backpressure.set_active_bytes(state.active_bytes);
@@ -118,12 +118,12 @@ impl Committer {
         // After this, the next segment says where the records of each end.
         self.write_to_os(last.lsn)?;
         let is_theirs = |one: &mut ValueSegment| one.number >= first && one.seqnos.end <= last.seqno + 1;
-        Ok(lock(&self.state).log.value_segments.extract_if(.., is_theirs).collect())
+        Ok(self.state.lock().log.value_segments.extract_if(.., is_theirs).collect())
     }
 
     /// Seals the memtable of a keyspace, unless it is empty.
     pub(crate) fn seal(&self, id: KeyspaceId) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.active.get(&id).is_some_and(|active| active.bytes > 0) {
             self.seal_locked(&mut state, id);
         }
@@ -139,7 +139,7 @@ impl Committer {
             kept <= self.limits.log_bytes
         };
         let allowed = std_lock(&self.log.closed).iter().rev().take_while(is_allowed).last().map(|(n, _)| *n);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let limit = allowed.unwrap_or(current);
         let is_idle = |active: &&ActiveMemtable| active.first_segment.is_some_and(|first| first < limit);
         let idle: Vec<KeyspaceId> =
@@ -152,7 +152,7 @@ impl Committer {
     /// Returns the oldest log segment that any memtable needs. Ignores the sealed memtables that are already
     /// written to tables: `flushed` gives their number for each keyspace, counted from the oldest.
     pub(crate) fn oldest_needed_segment(&self, flushed: &FlatMap<KeyspaceId, usize>) -> u64 {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let unflushed = state.active.values().flat_map(|active| {
             let skip = flushed.get(&active.keyspace.id).copied().unwrap_or(0);
             active.first_segment.into_iter().chain(active.keyspace.oldest_sealed_segment(skip))
@@ -162,7 +162,7 @@ impl Committer {
 
     /// Whether a keyspace other than `but` has logged entries that are in no table yet.
     pub(crate) fn others_unflushed(&self, but: KeyspaceId) -> bool {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let mut others = state.active.values().filter(|active| active.keyspace.id != but);
         others.any(|active| {
             active.first_segment.is_some() || active.keyspace.oldest_sealed_segment(0).is_some()
@@ -180,7 +180,7 @@ impl Committer {
             state.log.offset > least && state.active.values().all(|active| active.first_segment.is_none())
         };
         // Usually the segment is not idle, so check once without taking the log writer's lock.
-        let seems_idle = is_idle(&lock(&self.state));
+        let seems_idle = is_idle(&self.state.lock());
         if seems_idle { self.rotate_if(is_idle) } else { Ok(()) }
     }
 }

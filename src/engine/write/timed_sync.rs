@@ -40,7 +40,7 @@ impl Committer {
             requested.sync_at = None;
         }
         let end = {
-            let buffer = &mut lock(&self.state).log;
+            let buffer = &mut self.state.lock().log;
             buffer.plans_sync = true;
             buffer.appended
         };
@@ -48,7 +48,7 @@ impl Committer {
         let synced = self.sync_to_device(end).and_then(|()| self.store.health.check_writable());
         let closed = synced.and_then(|()| {
             let closing = {
-                let buffer = &mut lock(&self.state).log;
+                let buffer = &mut self.state.lock().log;
                 // Otherwise a later commit has planned another sync.
                 buffer.plans_sync.then(|| buffer.append_payload(&[]))
             };
@@ -56,7 +56,7 @@ impl Committer {
         });
         if closed.is_err()
             && !self.store.health.has_ended()
-            && std::mem::take(&mut lock(&self.state).log.plans_sync)
+            && std::mem::take(&mut self.state.lock().log.plans_sync)
         {
             self.plan_sync();
         }

@@ -20,7 +20,7 @@ use super::commit_state::CommitState;
 use super::committer::Committer;
 use crate::conflicts::{KeyspaceReads, ReadSet, RecentWrites, check_op};
 use crate::error::{Error, Result};
-use crate::sync::{MutexGuard, lock};
+use crate::lock_order::Guard;
 use esker_table::SeqNo;
 use std::sync::Arc;
 
@@ -38,10 +38,10 @@ impl Committer {
         &self,
         reads: &mut ReadSet,
         no_stall: Option<bool>,
-    ) -> Result<MutexGuard<'_, CommitState>> {
+    ) -> Result<Guard<'_, CommitState>> {
         reads.settle();
         let digests = reads.digests();
-        let (mut state, mut searches) = (lock(&self.state), 0);
+        let (mut state, mut searches) = (self.state.lock(), 0);
         loop {
             if let Some(no_stall) = no_stall {
                 state = self.wait_unpaused(state, no_stall)?;
@@ -92,10 +92,10 @@ impl Committer {
     /// `Conflict`.
     pub(crate) fn check_expiries(&self, reads: &mut ReadSet) -> Result<()> {
         reads.settle();
-        lock(&self.state).expiry_conflicts.check(reads, &*self.store.env)
+        self.state.lock().expiry_conflicts.check(reads, &*self.store.env)
     }
 
-    fn once_visible(&self, state: MutexGuard<'_, CommitState>, (conflict, seqno): (Error, SeqNo)) -> Error {
+    fn once_visible(&self, state: Guard<'_, CommitState>, (conflict, seqno): (Error, SeqNo)) -> Error {
         drop(state);
         self.wait_visible(seqno);
         conflict
@@ -110,14 +110,14 @@ impl Committer {
     /// Releases the lock for a search, and moves `reads.since` forward.
     fn search_unlocked<'a>(
         &'a self,
-        mut state: MutexGuard<'a, CommitState>,
+        mut state: Guard<'a, CommitState>,
         reads: &mut ReadSet,
-    ) -> Result<MutexGuard<'a, CommitState>> {
+    ) -> Result<Guard<'a, CommitState>> {
         let (shared, began) = (Arc::new(std::mem::take(&mut reads.keyspaces)), state.next_seqno - 1);
         state.searches.begin(shared.clone());
         drop(state);
         let searched = self.search(&shared, reads.since, began);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let own = state.searches.end(&shared);
         let (conflict, is_bypassed) = own.map_or((None, true), |own| (own.conflict, own.is_bypassed));
         reads.keyspaces = Arc::unwrap_or_clone(shared);

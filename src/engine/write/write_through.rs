@@ -13,7 +13,8 @@ use super::in_place::must_prepare;
 use super::log::{LogBuffer, LogWriter, clear_for_reuse};
 use crate::batch::{MAX_TIME_HEADER_LEN, Ops};
 use crate::error::{Error, Result};
-use crate::sync::{MutexGuard, Ordering, lock, try_lock};
+use crate::lock_order::Guard;
+use crate::sync::Ordering;
 use crate::wal::Segment;
 use esker_table::SeqNo;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ pub(super) enum NotLogged<'a> {
     NoFile,
     Refused(Error),
     /// The file may end with a part of the record, so the writer stays locked.
-    Failed(MutexGuard<'a, LogWriter>, Error),
+    Failed(Guard<'a, LogWriter>, Error),
 }
 
 impl Committer {
@@ -75,7 +76,7 @@ impl Committer {
         append: impl FnOnce(&mut LogBuffer),
     ) -> Result<Option<Arc<Segment>>, NotLogged<'_>> {
         let writer = self.log.writer.as_ref().filter(|_| buffer.closed.is_empty());
-        let mut writer = try_lock(writer.ok_or(NotLogged::NoFile)?).ok_or(NotLogged::WriterBusy)?;
+        let mut writer = writer.ok_or(NotLogged::NoFile)?.try_lock().ok_or(NotLogged::WriterBusy)?;
         // The last holder of the writer's lock may have failed.
         self.store.health.check_writable().map_err(NotLogged::Refused)?;
         if writer.is_leased {
@@ -102,7 +103,7 @@ impl Committer {
         match why {
             NotLogged::WriterBusy => {
                 // If this thread kept the lock, the next commit would find it taken too.
-                self.log.writer.iter().for_each(|writer| drop(lock(writer)));
+                self.log.writer.iter().for_each(|writer| drop(writer.lock()));
                 Ok(())
             }
             NotLogged::NoFile => {

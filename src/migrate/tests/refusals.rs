@@ -104,7 +104,7 @@ fn a_family_that_was_flushed_after_an_accepted_loss_is_named() {
 
 #[test]
 fn every_block_of_a_large_store_is_read_before_the_take_over() {
-    let (env, mut parts) = (SimEnv::new(), esker::tools::KeyspaceParts::new("default"));
+    let (env, mut parts) = (SimEnv::new(), esker::layers::KeyspaceParts::new("default"));
     let value = vec![0; 1 << 20];
     (0..70).for_each(|key| parts.put(&[key], &value).unwrap());
     export_to(&env, &Db::builder().open_assembled(&[parts], None).unwrap(), Engine::RocksDb, "db").unwrap();

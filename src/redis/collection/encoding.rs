@@ -1,6 +1,7 @@
 //! The bytes that headers, patches and pages share: numbers and entries.
 
 use crate::error_reply::ErrorReply;
+use esker::layers::varint;
 use std::cmp::Ordering;
 
 pub(super) fn malformed() -> ErrorReply {
@@ -9,25 +10,12 @@ pub(super) fn malformed() -> ErrorReply {
     )
 }
 
-pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
 #[inline]
 pub(super) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *rest.split_off_first()?;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
+    let mut reader = varint::Reader::new(rest);
+    let number = reader.varint()?;
+    *rest = reader.rest();
+    Some(number)
 }
 
 /// Reads a number of entries. The sum of two such numbers does not overflow.
@@ -36,7 +24,7 @@ pub(super) fn take_count(rest: &mut &[u8]) -> Option<usize> {
 }
 
 pub(super) fn put_entry(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
-    put_varint(out, key.len() as u64);
+    varint::put(out, key.len() as u64);
     out.extend_from_slice(key);
     out.extend_from_slice(value);
 }

@@ -1,11 +1,12 @@
 //! [`Collection`]: the value of a key that is no string, opened. Its stored form is its *header*.
 
 use super::base::Target;
-use super::encoding::{malformed, put_varint, take_varint};
+use super::encoding::{malformed, take_varint};
 use super::home::{Home, Layout};
 use super::tree::Tree;
 use crate::error_reply::ErrorReply;
 use crate::value::{Kind, MARK, Receipted, list};
+use esker::layers::varint;
 use std::sync::Arc;
 
 /// A list, hash, set, sorted set or stream. `FORMAT.md` says what each keeps in its trees.
@@ -71,7 +72,7 @@ impl Collection {
         let mut header = self.header_buffer();
         header.extend_from_slice(MARK);
         header.push(self.kind as u8);
-        self.numbers.iter().filter(|_| self.is_created).for_each(|number| put_varint(&mut header, *number));
+        self.numbers.iter().filter(|_| self.is_created).for_each(|number| varint::put(&mut header, *number));
         self.main.encode(&mut header);
         self.side.encode(&mut header);
         Ok(Some(header))

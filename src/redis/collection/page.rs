@@ -1,9 +1,10 @@
 //! [`Page`]: a node of a tree, as it is stored. [`Entries`]: the entries of pages that are being built.
 
-use super::encoding::{malformed, put_entry, put_varint, split, take_count};
+use super::encoding::{malformed, put_entry, split, take_count};
 use super::patch::{Found, Patch, find_encoded};
 use crate::error_reply::ErrorReply;
 use esker::Slice;
+use esker::layers::varint;
 use std::ops::Range;
 
 /// How many bytes of entries a page gets, unless a single entry has more.
@@ -213,7 +214,7 @@ impl Entries {
     pub(super) fn push_patched(&mut self, entry: &[u8], child: Child, patch: &Patch<'_>) {
         put_entry(&mut self.bytes, split(entry).0, &[]);
         if patch.piece_count() > 1 || patch.len() != child.len {
-            put_varint(&mut self.bytes, child.len as u64);
+            varint::put(&mut self.bytes, child.len as u64);
             patch.encode(&mut self.bytes);
         }
         self.end_with(Child { len: patch.len(), ..child });

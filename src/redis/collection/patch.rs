@@ -7,7 +7,8 @@
 //!   base           ────────────────────────────────────────
 //! ```
 
-use super::encoding::{compare, put_entry, put_varint, split, take_count, take_varint};
+use super::encoding::{compare, put_entry, split, take_count, take_varint};
+use esker::layers::varint;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -197,16 +198,16 @@ impl<'a> Patch<'a> {
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.pieces.len() as u64);
+        varint::put(out, self.pieces.len() as u64);
         for piece in &self.pieces {
             match piece {
                 Piece::Entry(bytes) => {
-                    put_varint(out, 2 * bytes.len() as u64);
+                    varint::put(out, 2 * bytes.len() as u64);
                     out.extend_from_slice(&self.buffer[bytes.clone()]);
                 }
                 Piece::Run(run) => {
-                    put_varint(out, 2 * run.start as u64 + 1);
-                    put_varint(out, run.len() as u64);
+                    varint::put(out, 2 * run.start as u64 + 1);
+                    varint::put(out, run.len() as u64);
                 }
             }
         }

@@ -17,10 +17,11 @@
 //!
 //! So each count is a difference of two ranks, and all that belongs to a group is one range.
 
-use super::encoding::{malformed, put_varint, take_varint};
+use super::encoding::{malformed, take_varint};
 use super::header::Collection;
 use super::tree::{Tree, Words};
 use crate::error_reply::ErrorReply;
+use esker::layers::varint;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fmt;
@@ -110,7 +111,7 @@ impl Counters {
 }
 
 fn put_sized(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_varint(out, bytes.len() as u64);
+    varint::put(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
@@ -121,7 +122,7 @@ fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], ErrorReply> {
 /// Encodes the fields and values of an entry.
 pub(crate) fn encode_fields<'w>(words: impl ExactSizeIterator<Item = &'w [u8]> + Clone) -> Vec<u8> {
     let mut out = Vec::with_capacity(words.clone().map(|word| word.len() + 3).sum());
-    put_varint(&mut out, words.len() as u64);
+    varint::put(&mut out, words.len() as u64);
     words.for_each(|word| put_sized(&mut out, word));
     out
 }

@@ -5,7 +5,7 @@
 //! Once the patch outgrows the header, it is [flushed](super::flush) into pages.
 
 use super::base::{Base, Target};
-use super::encoding::{put_varint, split, take_count};
+use super::encoding::{split, take_count};
 use super::flush::{REMOVED, flush};
 use super::home::{Home, Layout, Room};
 use super::page::Child;
@@ -13,6 +13,7 @@ use super::patch::{Found, Patch, Totals};
 use super::reader::Reader;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::PageKey;
+use esker::layers::varint;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -249,7 +250,7 @@ impl Tree {
     /// Appends the tree to a header.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.reserve(self.patch.held_bytes() + 4 * self.patch.piece_count() + 48);
-        put_varint(out, self.base.root.map_or(0, |root| root.len as u64));
+        varint::put(out, self.base.root.map_or(0, |root| root.len as u64));
         if let Some(root) = self.base.root {
             out.extend_from_slice(&self.base.id.to_be_bytes());
             out.extend_from_slice(&root.id.to_be_bytes());

@@ -24,7 +24,7 @@ use crate::error_reply::ErrorReply;
 use crate::keyspace::{CLAIM, KeyAccess, Keyspace, Local, PULSE, PageKey, Reach, Remote, read, wait_for};
 use crate::value::{Kind, StoredValue};
 use esker::Slice;
-use esker::encryption::shown;
+use esker::layers::shown;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::panic::{RefUnwindSafe, UnwindSafe};

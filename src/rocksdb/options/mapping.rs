@@ -332,7 +332,8 @@ mod tests {
     fn ttl_brings_tables_to_the_filter_only_with_universal_compaction() {
         for (style, seconds) in [("Level", FILTER_PERIOD), ("Universal", 5)] {
             let text = format!("compaction_style=kCompactionStyle{style}; ttl=5");
-            let filter = Options::default().with_text(&text).unwrap().keyspace(Some(1)).filter.unwrap();
+            let filter =
+                Options::default().with_text(&text).unwrap().keyspace(Some(1)).filter.clone().unwrap();
             assert_eq!(filter.max_table_age(), Some(Duration::from_secs(seconds)));
         }
     }
@@ -354,7 +355,7 @@ mod tests {
             ("ttl=5", Some(5)),
             ("ttl=9; periodic_compaction_seconds=7", Some(7)),
         ] {
-            let filter = Options::default().with_text(text).unwrap().keyspace(None).filter;
+            let filter = Options::default().with_text(text).unwrap().keyspace(None).filter.clone();
             assert_eq!(filter.and_then(|filter| filter.max_table_age()), seconds.map(Duration::from_secs));
         }
     }

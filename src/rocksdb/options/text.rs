@@ -5,6 +5,7 @@ use crate::hooks::{Prefix, RemoveEmpty};
 use crate::quota::Quota;
 use crate::status::{Code, Result};
 use esker::hooks::CompactionFilter;
+pub(super) use esker_migrate::option_number as number;
 use std::sync::Arc;
 
 /// Options whose value is more options.
@@ -75,20 +76,6 @@ pub(super) fn flag(text: &str) -> Option<bool> {
         // In C, all but 0 is true.
         other => other.parse::<i64>().ok().map(|number| number != 0),
     }
-}
-
-/// A number, perhaps with a fraction, or with `k`, `m`, `g` or `t` for a power of 1024. `b` or `ib` may
-/// follow.
-pub(super) fn number(text: &str) -> Option<u64> {
-    let text = text.to_ascii_lowercase();
-    let text = text.strip_suffix("ib").or(text.strip_suffix('b')).unwrap_or(&text);
-    let unit = ["k", "m", "g", "t"]
-        .iter()
-        .zip(1..)
-        .find_map(|(unit, power)| Some((text.strip_suffix(unit)?, power)));
-    let (digits, power) = unit.unwrap_or((text, 0));
-    let whole = digits.parse().ok().or_else(|| digits.parse::<f64>().ok().map(|number| number as u64))?;
-    Some(u64::saturating_mul(whole, 1 << (10 * power)))
 }
 
 /// A whole number with its sign, a flag, or the name of a choice.

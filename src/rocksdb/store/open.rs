@@ -9,7 +9,7 @@ use crate::lock;
 use crate::options::{MemoryEnv, Needs, Options};
 use crate::status::{Code, Result, Status};
 use crate::threads::Threads;
-use esker::locks::Origin;
+use esker::layers::Origin;
 use esker::stats::Event;
 use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, KeyspaceOptions};
 use esker_migrate::Source;
@@ -34,9 +34,11 @@ pub enum Access<'a> {
 }
 
 pub(super) fn keyspace_options(options: &Options, ttl: Option<u64>, writes: bool) -> KeyspaceOptions {
-    let mut keyspace = if writes { options.keyspace(ttl) } else { KeyspaceOptions::new() };
-    keyspace.merge_operator = options.operator(ttl.is_some());
-    keyspace
+    let keyspace = if writes { options.keyspace(ttl) } else { KeyspaceOptions::new() };
+    match options.operator(ttl.is_some()) {
+        Some(operator) => keyspace.merge_operator(operator),
+        None => keyspace,
+    }
 }
 
 /// What the program asks for.

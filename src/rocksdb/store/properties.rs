@@ -5,7 +5,7 @@ use crate::family::Family;
 use crate::lock;
 use crate::status::Result;
 use esker::Readable;
-use esker::hooks::TableInfo;
+use esker::layers::TableInfo;
 use esker::stats::{KeyspaceStats, LevelStats, Stats};
 
 /// A table of a store.

@@ -6,7 +6,7 @@ use crate::family::Family;
 use crate::options::WriteOptions;
 use crate::status::{Code, Result};
 use crate::store::Store;
-use esker::locks::{KeyLocks, LockFailure, LockOwner, LockRequest};
+use esker::layers::{KeyLocks, LockFailure, LockOwner, LockRequest};
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -18,7 +18,7 @@ use crate::lock;
 use crate::options::{ReadOptions, WriteOptions};
 use crate::status::{Code, Result, Status};
 use crate::store::Store;
-use esker::locks::{LockOwner, LockRequest};
+use esker::layers::{LockOwner, LockRequest};
 use esker::{Slice, Snapshot};
 use locking_store::FamilyId;
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::tools::{BackupPlace, Backups, ContinuousOptions};
 use esker::{Builder, Db, Durability, Error, WriteBatch};
 use std::io::{BufRead, BufReader};

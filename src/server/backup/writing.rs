@@ -8,7 +8,7 @@ use super::target;
 use crate::database::ReplicatedKeyspace;
 use crate::server::Server;
 use esker::Slice;
-use esker::encryption::shown;
+use esker::layers::shown;
 use esker_cluster::causality::{ConflictMode, Context};
 use esker_cluster::request::{Level, Rejection, Response, Version};
 use esker_cluster::store::{Change, KeyspaceDefinition};

@@ -17,7 +17,7 @@
 
 use super::replicated::ReplicatedKeyspace;
 use crate::tasks;
-use esker::encryption::shown;
+use esker::layers::shown;
 use esker::{Db, Durability, Keyspace, KeyspaceOptions, Slice, Writable, WriteBatch, WriteOptions};
 use esker_cluster::causality::{ConflictMode, Context};
 use esker_cluster::request::{Level, Response};

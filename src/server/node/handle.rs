@@ -216,12 +216,6 @@ impl NodeHandle {
         defined.unwrap_or_else(|| Err(STOPPED.to_owned()))
     }
 
-    /// The id of a replicated keyspace, and whether this node is the only member of its cluster.
-    pub fn standing(&self, name: &str) -> Option<(KeyspaceId, bool)> {
-        let view = self.view();
-        Some((view.keyspace(name)?.id, view.is_alone()))
-    }
-
     /// The node's store.
     pub fn store(&self) -> &Arc<Store> {
         &self.shared.store

@@ -46,7 +46,7 @@ pub fn fuzz_requests(bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::fuzz_requests;
-    use esker::random::Random;
+    use esker::layers::random::Random;
 
     #[test]
     fn splitting_does_not_change_how_requests_are_parsed() {

@@ -7,7 +7,7 @@ pub struct Random(u64);
 
 /// Mixes the bits of a number (the finalizer of SplitMix64). Different numbers give different results.
 pub fn mix(x: u64) -> u64 {
-    esker::random::Random::new(x).next_u64()
+    esker::layers::random::Random::new(x).next_u64()
 }
 
 impl Random {
@@ -123,13 +123,13 @@ impl Zipfian {
     }
 
     /// Draws a number like `next`, but hashes it, so that the frequent numbers are scattered over `0..len`.
-    pub fn scrambled(&self, random: &mut Random) -> u64 {
+    pub(crate) fn scrambled(&self, random: &mut Random) -> u64 {
         mix(self.next(random)) % self.len
     }
 
     /// Draws a number below `len`, favouring the highest numbers. `len` may be larger than the length passed
     /// to [`Zipfian::new`].
-    pub fn latest(&self, random: &mut Random, len: u64) -> u64 {
+    pub(crate) fn latest(&self, random: &mut Random, len: u64) -> u64 {
         len.saturating_sub(1).saturating_sub(self.next(random))
     }
 }

@@ -94,7 +94,7 @@ impl Dataset {
     }
 
     /// Fails unless a workload can have written `value` to record `number`, which has this key.
-    pub fn check_value(&self, number: u64, key: &[u8], value: &[u8]) -> Result<()> {
+    pub(crate) fn check_value(&self, number: u64, key: &[u8], value: &[u8]) -> Result<()> {
         if self.shape.is_record(number, key, value) {
             return Ok(());
         }

@@ -25,13 +25,6 @@ pub fn key(number: u64) -> [u8; KEY_LEN] {
     key
 }
 
-/// A key that no workload writes. It sorts between the keys of records `number` and `number + 1`.
-pub fn missing_key(number: u64) -> [u8; KEY_LEN + 1] {
-    let mut missing = [b'm'; KEY_LEN + 1];
-    missing[..KEY_LEN].copy_from_slice(&key(number));
-    missing
-}
-
 /// The number of the record with this key. `None` if no record can have it.
 pub fn number_of(key: &[u8]) -> Option<u64> {
     let key: &[u8; KEY_LEN] = key.try_into().ok()?;
@@ -56,7 +49,7 @@ fn eight_digits(digits: [u8; 8]) -> Option<u64> {
 }
 
 /// Replaces the content of `out` with the value of record `number` for this stamp and length.
-pub fn fill_value(number: u64, stamp: u64, len: usize, out: &mut Vec<u8>) {
+pub(crate) fn fill_value(number: u64, stamp: u64, len: usize, out: &mut Vec<u8>) {
     out.clear();
     let mut words = Words::new(number, if len < 8 { 0 } else { stamp }, len);
     out.resize(len.next_multiple_of(8), 0);
@@ -67,7 +60,7 @@ pub fn fill_value(number: u64, stamp: u64, len: usize, out: &mut Vec<u8>) {
 }
 
 /// Returns whether `value` is a value that `fill_value` can produce for record `number`.
-pub fn is_value_of(number: u64, value: &[u8]) -> bool {
+pub(crate) fn is_value_of(number: u64, value: &[u8]) -> bool {
     let (stamp, mut at) = match value.first_chunk::<8>() {
         Some(stamp) => (u64::from_le_bytes(*stamp), 8),
         None => (0, 0),
@@ -117,9 +110,6 @@ mod tests {
         assert_eq!(&key(42), b"0000000000000042");
         for n in [0, 1, 9, 10, 99, 123_456_789, 9_999_999_999_999_999] {
             assert_eq!(number_of(&key(n)), Some(n));
-            assert_eq!(number_of(&missing_key(n)), None);
-            assert!(missing_key(n).as_slice() > key(n).as_slice());
-            assert!(missing_key(n)[..] < key(n + 1)[..] || n == 9_999_999_999_999_999);
         }
         assert_eq!(number_of(b"000000000000004x"), None);
         for (at, byte) in (0..KEY_LEN).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {

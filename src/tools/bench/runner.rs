@@ -172,7 +172,7 @@ impl<'a> Meter<'a> {
     }
 
     /// Runs and records one operation after the other. `operation` gets the number of each.
-    pub fn repeat(&mut self, mut operation: impl FnMut(u64) -> Result<()>) -> Result<()> {
+    pub(crate) fn repeat(&mut self, mut operation: impl FnMut(u64) -> Result<()>) -> Result<()> {
         while self.goes_on() {
             operation(self.share.start)?;
             self.record(1);

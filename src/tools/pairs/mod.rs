@@ -44,7 +44,7 @@ impl std::error::Error for Malformed {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use esker::random::Random;
+    use esker::layers::random::Random;
 
     /// Difficult byte strings, and pseudo-random combinations of them.
     fn samples() -> Vec<Vec<u8>> {

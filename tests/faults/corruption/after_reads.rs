@@ -2,8 +2,8 @@
 
 use super::STORE;
 use esker::env::Env;
+use esker::layers::random::Random;
 use esker::options::ByLevel;
-use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{BackupPlace, Backups};
 use esker::{Builder, Db, KeyspaceOptions, MIN_MEMORY_BUDGET};

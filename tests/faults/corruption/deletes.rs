@@ -2,7 +2,7 @@
 
 use super::STORE;
 use esker::env::Env as _;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::RepairOptions;
 use esker::{Db, KeyspaceOptions, ReadOptions, Readable, Writable, WriteOptions};

@@ -1,8 +1,8 @@
 //! A damaged table stays where it is, and the overwrites above it are still compacted with each other.
 
 use super::STORE;
+use esker::layers::random::Random;
 use esker::options::CompactionStrategy;
-use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;

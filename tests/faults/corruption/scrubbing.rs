@@ -2,8 +2,8 @@
 
 use super::STORE;
 use esker::env::{Background, Env};
+use esker::layers::random::Random;
 use esker::options::{ByLevel, TableIo};
-use esker::random::Random;
 use esker::stats::Event;
 use esker::testing::{CrashMode, Fault, Op, SimEnv};
 use esker::{Builder, Db, KeyspaceOptions};

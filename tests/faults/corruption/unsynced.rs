@@ -111,7 +111,7 @@ impl Store {
             Writer { db: builder(&env).open(STORE).unwrap(), content: Content::new(), states: Vec::new() };
         for name in ["default", "second", "third"] {
             if name != "default" {
-                writer.db.create_keyspace(name, writer.db.options().clone()).unwrap();
+                writer.db.create_keyspace(name, Arc::unwrap_or_clone(writer.db.options())).unwrap();
             }
             writer.content.insert(name.to_owned(), BTreeMap::new());
         }

@@ -1,7 +1,7 @@
 //! A compaction with a wrong result: the collector's factory notices it, and the old tables stay.
 
 use super::STORE;
-use esker::hooks::{Collector, CollectorFactory};
+use esker::layers::{Collector, CollectorFactory};
 use esker::stats::Event;
 use esker::testing::SimEnv;
 use esker::{Db, Error, KeyspaceOptions};

@@ -3,8 +3,8 @@
 #[cfg(target_os = "linux")]
 mod real;
 
+use esker::layers::random::Random;
 use esker::options::TableIo;
-use esker::random::Random;
 use esker::testing::{Fault, Op, SimEnv};
 use esker::{Db, Error, KeyspaceOptions};
 use std::sync::Arc;

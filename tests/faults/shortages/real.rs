@@ -1,7 +1,7 @@
 //! Shortages under the limits of a real process.
 
+use esker::layers::random::Random;
 use esker::options::{ByLevel, TableIo};
-use esker::random::Random;
 use esker::{Db, KeyspaceOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::process::Command;

@@ -286,7 +286,7 @@ fn listings_that_end_early_shorten_no_restore_and_remove_nothing() {
 fn a_restore_needs_about_the_space_of_its_store() {
     const LIVE: u64 = 200_000;
     let backed = with_writes(0);
-    let mut random = esker::random::Random::new(1);
+    let mut random = esker::layers::random::Random::new(1);
     for _ in 0..40 {
         (0..200u8).for_each(|key| backed.db.put([key], random.bytes(1000)).unwrap());
         backed.wait();

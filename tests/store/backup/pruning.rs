@@ -70,7 +70,7 @@ fn no_generation_is_removed_while_one_that_stays_is_damaged() {
 fn removals_download_a_table_only_once() {
     let env = SimEnv::new();
     let (db, bucket) = (builder(&env).open("store").unwrap(), SimBucket::new(&env, 0));
-    db.put("large", esker::random::Random::new(1).bytes(500_000)).and_then(|()| db.flush()).unwrap();
+    db.put("large", esker::layers::random::Random::new(1).bytes(500_000)).and_then(|()| db.flush()).unwrap();
     for day in 0..6 {
         db.put([day], "v").and_then(|()| db.backup(bucket.place())).unwrap();
         opened(&env, &bucket).keep_newest(2).unwrap();

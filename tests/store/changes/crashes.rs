@@ -7,8 +7,8 @@
 
 use super::builder;
 use esker::changes::{Change, ChangeKind, seqno_at};
+use esker::layers::random::Random;
 use esker::operator::Append;
-use esker::random::Random;
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Db, Durability, Keyspace, KeyspaceOptions, Readable, Result, Writable, WriteBatch};
 use esker_test_depth::by_depth;

@@ -3,8 +3,8 @@
 
 use super::{builder, fill, kept, lines, open};
 use esker::changes::{Change, ChangeKind, Changes};
+use esker::layers::random::Random;
 use esker::memory::Eviction;
-use esker::random::Random;
 use esker::testing::{Op, SimEnv, steps};
 use esker::{Db, Durability, Error, KeyspaceOptions, Writable, WriteBatch};
 use std::time::Duration;

@@ -5,8 +5,8 @@
 //! the store. `ESKER_SEED=n` runs one seed.
 
 use esker::env::Env;
+use esker::layers::random::Random;
 use esker::operator::{Append, MergeOperator};
-use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::Backups;
 use esker::{

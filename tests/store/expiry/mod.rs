@@ -4,7 +4,7 @@ mod both;
 mod instants;
 mod single;
 
-use esker::hooks::{Fold, Folded, Shadow};
+use esker::layers::{Fold, Folded, Shadow};
 use esker::operator::Counter;
 use esker::options::CompactionStrategy;
 use esker::testing::{CrashMode, SimEnv};

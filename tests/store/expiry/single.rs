@@ -3,8 +3,8 @@
 
 use esker::env::Env;
 use esker::hooks::{CompactionFilter, FilterDecision};
+use esker::layers::random::Random;
 use esker::options::CompactionStrategy;
-use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 
 use crate::{key, ordered_key};
 use esker::env::Background;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::{Fault, Op, SimEnv, steps};
 use esker::{
     Builder, Db, Durability, Keyspace, KeyspaceOptions, Range, Readable, Slice, Writable, WriteBatch,

@@ -6,8 +6,8 @@ mod catching_up;
 mod holes;
 
 use crate::ordered_key as key;
+use esker::layers::random::Random;
 use esker::options::{CompactionStrategy, TableIo};
-use esker::random::Random;
 use esker::tools::{Backups, RepairOptions, repair};
 use esker::{Db, Durability, Error, Keyspace, KeyspaceOptions, Readable, Writable, WriteBatch};
 use esker_test_depth::by_depth;

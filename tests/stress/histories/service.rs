@@ -3,8 +3,8 @@
 use super::machine::{HOUR, Machine, STORE, Writes, builder, counts, writes_of};
 use crate::recovery::Check;
 use esker::env::{Background, Env};
+use esker::layers::random::Random;
 use esker::operator::Counter;
-use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::{Backups, RestoreWarning, Until};
 use esker::{Db, Error};

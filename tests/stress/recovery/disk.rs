@@ -1,7 +1,7 @@
 //! [`Disk`]: a simulated disk, or the folder of a real one.
 
 use esker::env::{Background, Env, LocalEnv};
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::SimEnv;
 use esker_tests::tally::count;
 use std::path::{Path, PathBuf};

@@ -6,7 +6,7 @@ use super::schedule::Schedule;
 use super::{Check, ensure};
 use crate::number;
 use esker::env::{Env, LocalEnv};
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};

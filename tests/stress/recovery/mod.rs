@@ -11,7 +11,7 @@ mod way_out;
 
 use crate::campaign::Campaign;
 use disk::Disk;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_test_depth::by_depth;
 use esker_tests::tally::Tally;
 use schedule::Schedule;

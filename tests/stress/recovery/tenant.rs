@@ -2,8 +2,8 @@
 
 use super::disk::Disk;
 use super::{Check, ensure};
+use esker::layers::random::Random;
 use esker::options::CompactionStrategy;
-use esker::random::Random;
 use esker::stats::Event;
 use esker::{Db, KeyspaceOptions, WriteBatch};
 use esker_tests::tally::count;

@@ -7,7 +7,7 @@ use super::shape::{FORMATS, Shape, Values};
 use crate::number;
 use crate::recovery::{Check, ensure};
 use esker::Db;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_tests::tally::{Tally, count};
 use std::fs::File;
 use std::os::unix::fs::FileExt;

@@ -1,7 +1,7 @@
 //! [`Disk`]: a simulated or a real directory, in which bits are flipped and flipped back.
 
 use esker::env::Env;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::SimEnv;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@ use super::disk::Disk;
 use super::reads::{self, Damage, Model, Walk};
 use super::shape::{Shape, Values};
 use crate::recovery::{Check, ensure};
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{BackupPlace, Backups};
 use esker::{Builder, Db, Slice};

@@ -1,8 +1,8 @@
 //! [`Shape`]: the options of a store, and the pairs that it gets.
 
+use esker::layers::random::Random;
 use esker::memory::Cache;
 use esker::options::{ByLevel, CompactionStrategy, Compression, TableIo};
-use esker::random::Random;
 use esker::{Builder, Db, KeyspaceOptions, MIN_MEMORY_BUDGET};
 use esker_format_leveldb::LevelDbFormat;
 use esker_format_rocksdb::RocksDbFormat;

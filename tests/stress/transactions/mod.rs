@@ -12,9 +12,9 @@ mod reads;
 mod single_key;
 
 use esker::env::Env;
+use esker::layers::random::Random;
 use esker::operator::{Append, MergeOperator};
 use esker::options::{ByLevel, CompactionStrategy};
-use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
 use esker::tools::RepairOptions;
 use esker::{

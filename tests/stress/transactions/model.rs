@@ -1,6 +1,6 @@
 //! The writes of the test, and the maps that they make.
 
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::{Keyspace, Transaction, Typed, Writable, WriteBatch};
 use std::collections::BTreeMap;
 use std::rc::Rc;

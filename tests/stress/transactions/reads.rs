@@ -2,7 +2,7 @@
 
 use super::model::{Footprint, Found, KEYS, State, Write, key};
 use super::{Open, World};
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker::{Readable, Typed, env::Env, scope::Seek};
 use std::collections::VecDeque;
 use std::time::SystemTime;

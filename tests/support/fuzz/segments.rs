@@ -24,7 +24,7 @@ static SAMPLE: LazyLock<Sample> = LazyLock::new(|| {
         .open(DIR)
         .expect("a new disk");
     db.pause_compaction().expect("a new store");
-    let mut random = esker::random::Random::new(1);
+    let mut random = esker::layers::random::Random::new(1);
     for key in 0..100 {
         db.put([key], [random.bytes(1000), vec![key; 8000]].concat()).expect("a new store");
         while db.step_background().expect("a new store") {}

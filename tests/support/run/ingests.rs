@@ -133,12 +133,10 @@ impl World {
             writes.iter().try_for_each(|write| add_typed(writer, &write.1))
         };
         let added = self.commit(&writes, Path::Tables, |_| {
-            let added = match (how.route, how.variant % 2) {
-                (Route::File, _) => call!(Keyspace::ingest_files(&handle, [FILE])),
-                (_, 0) if how.family == Family::Typed => call!(Typed::ingest(&typed(handle), fill_typed)),
-                _ if how.family == Family::Typed => call!(Typed::try_ingest(&typed(handle), fill_typed)),
-                (_, 0) => call!(Keyspace::ingest(&handle, fill)),
-                _ => call!(Keyspace::try_ingest(&handle, fill)),
+            let added = match how.route {
+                Route::File => call!(Keyspace::ingest_files(&handle, [FILE])),
+                _ if how.family == Family::Typed => call!(Typed::ingest(&typed(handle), fill_typed)),
+                _ => call!(Keyspace::ingest(&handle, fill)),
             };
             ok("ingest", added).map(Some)
         })?;

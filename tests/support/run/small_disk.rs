@@ -8,8 +8,8 @@ use crate::op::{How, Reopen, Variant};
 use crate::settings::StoreChoice;
 use crate::tally::count;
 use esker::MIN_MEMORY_BUDGET;
+use esker::layers::random::Random;
 use esker::options::CompactionStrategy;
-use esker::random::Random;
 
 /// The free space at the beginning, beside as much as the store takes already. Many times the memory budget.
 const ROOM: usize = 24 * MIN_MEMORY_BUDGET;

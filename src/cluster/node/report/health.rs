@@ -98,17 +98,11 @@ impl NodeStatus {
         }
         self.members.iter().find_map(MemberStatus::trouble).map_or_else(|| self.takes_requests(), Err)
     }
-
-    /// The current problems, each with what to do about it.
-    pub fn troubles(&self) -> Vec<String> {
-        let own = [&self.waits, &self.away, &self.clock, &self.obstacle, &self.minority, &self.forgotten];
-        own.into_iter().flatten().cloned().collect()
-    }
 }
 
 impl MemberStatus {
     /// Returns the reason why the member cannot serve all requests now, or `None` if it can.
-    pub fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<String> {
         let what = match self.liveness {
             Liveness::Alive if !self.ready => "has not got all its data yet, or is being stopped",
             Liveness::Alive if !self.writable => "takes no writes",

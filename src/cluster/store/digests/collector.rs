@@ -31,12 +31,13 @@
 //! layout can change without a new name for the collector.
 
 use super::tree::share_of;
-use crate::bytes::{Reader, put_varint};
+use crate::bytes::Reader;
 use crate::causality::{Ends, Period, Periods, millis_of};
 use crate::store::layout::{LEAVES, leaf_of};
 use crate::store::record::{RecordDot, newest};
 use crate::store::watermark::Watermark;
-use esker::hooks::{Collector, CollectorFactory, EntryCount};
+use esker::layers::varint;
+use esker::layers::{Collector, CollectorFactory, EntryCount};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -157,8 +158,8 @@ impl TableDigest {
     fn end_leaf(&mut self) {
         self.sums.sort_unstable();
         for (end, sum) in self.sums.drain(..).filter(|(_, sum)| *sum != 0) {
-            put_varint(&mut self.items, u64::from(self.leaf - self.written));
-            put_varint(&mut self.items, end.map_or(0, |end| u64::from(end.0)));
+            varint::put(&mut self.items, u64::from(self.leaf - self.written));
+            varint::put(&mut self.items, end.map_or(0, |end| u64::from(end.0)));
             self.items.extend_from_slice(&sum.to_le_bytes());
             self.written = self.leaf;
         }
@@ -203,10 +204,10 @@ impl Collector for TableDigest {
         let flags = if tag.is_some() { self.flags | TAGGED } else { self.flags };
         let mut property = vec![VERSION, flags, self.ends.periods.log2_millis];
         property.extend(tag.into_iter().flat_map(u64::to_le_bytes));
-        put_varint(&mut property, self.droppable.len() as u64);
+        varint::put(&mut property, self.droppable.len() as u64);
         for (end, records) in &self.droppable {
-            put_varint(&mut property, u64::from(end.0));
-            put_varint(&mut property, *records);
+            varint::put(&mut property, u64::from(end.0));
+            varint::put(&mut property, *records);
         }
         property.append(&mut self.items);
         property

@@ -45,7 +45,7 @@ use crate::store::layout::{keys_of, leaf_of, leaves_of};
 use crate::store::lock::locked;
 use crate::store::record::newest;
 use crate::store::watermark::{Settlement, Watermark};
-use esker::hooks::View;
+use esker::layers::View;
 use esker::{Keyspace, Readable};
 use recount::{ChunkCount, Uncounted};
 use std::ops::{Range, RangeInclusive};

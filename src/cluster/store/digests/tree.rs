@@ -33,12 +33,12 @@ impl DigestRange {
     pub const ALL: DigestRange = DigestRange { depth: 0, index: 0 };
 
     /// Returns child number `at` of this range. The children of a range at [`LAST_DEPTH`] are single leaves.
-    pub fn part(self, at: usize) -> DigestRange {
+    pub(crate) fn part(self, at: usize) -> DigestRange {
         DigestRange { depth: self.depth + 1, index: self.index << FANOUT_BITS | at as u16 }
     }
 
     /// Returns whether `depth` and `index` are within the bounds of the tree.
-    pub fn is_valid(self) -> bool {
+    pub(crate) fn is_valid(self) -> bool {
         self.depth <= LAST_DEPTH && u32::from(self.index) < 1 << (u32::from(self.depth) * FANOUT_BITS)
     }
 

@@ -79,6 +79,7 @@ impl Hints {
         locked(&self.usage).waiting()
     }
 
+    #[cfg(test)]
     pub(crate) fn dirty_buckets(&self) -> Vec<(NodeId, u16)> {
         locked(&self.usage).dirty.iter().copied().collect()
     }

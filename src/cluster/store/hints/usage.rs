@@ -7,7 +7,7 @@ use crate::id::NodeId;
 use crate::store::config::StoreConfig;
 use crate::store::failure::OpenError;
 use crate::store::layout;
-use esker::encryption::shown;
+use esker::layers::shown;
 use esker::{Keyspace, Slice};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,11 +8,12 @@ mod scan;
 pub(crate) use newest::{Leftover, Newest, RecordDot};
 pub(crate) use scan::{each_intact, each_record, each_record_noting};
 
-use crate::bytes::{Reader, put_varint};
+use crate::bytes::Reader;
 use crate::causality::{Actor, Body, Content, Dot, Ends, Period, Sibling, SiblingSet, VectorClock};
 use crate::store::failure::StoreFailure;
 use esker::Slice;
-use esker::encryption::shown;
+use esker::layers::shown;
+use esker::layers::varint;
 use std::borrow::Cow;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
@@ -110,15 +111,15 @@ pub(crate) fn encode(
     let index =
         |actor: Actor| actors.binary_search_by_key(&actor, |dot| dot.actor).unwrap_or_default() as u64;
     out.push(VERSION);
-    put_varint(out, actors.len() as u64);
+    varint::put(out, actors.len() as u64);
     actors.iter().for_each(|dot| out.extend_from_slice(&dot.actor.0.to_le_bytes()));
     let put_dot = |out: &mut Vec<u8>, dot: Dot| {
-        put_varint(out, index(dot.actor));
+        varint::put(out, index(dot.actor));
         out.extend_from_slice(&dot.counter.to_le_bytes());
     };
-    put_varint(out, clock.len() as u64);
+    varint::put(out, clock.len() as u64);
     clock.iter().for_each(|&dot| put_dot(out, dot));
-    put_varint(out, set.siblings().len() as u64);
+    varint::put(out, set.siblings().len() as u64);
     for sibling in set.siblings() {
         let here = sibling.bytes().filter(|_| !separate(sibling));
         let mut flags = flags(sibling.is_tombstone(), sibling.expires_at);
@@ -135,16 +136,16 @@ pub(crate) fn encode(
             out.extend_from_slice(&origin.counter.to_le_bytes());
         }
         let Content::Value { hash, len, .. } = &sibling.content else { continue };
-        sibling.expires_at.iter().for_each(|&at| put_varint(out, at));
+        sibling.expires_at.iter().for_each(|&at| varint::put(out, at));
         out.extend_from_slice(&hash.to_le_bytes());
-        put_varint(out, u64::from(*len));
+        varint::put(out, u64::from(*len));
         here.into_iter().for_each(|bytes| out.extend_from_slice(bytes));
     }
-    put_varint(out, prev.len() as u64);
+    varint::put(out, prev.len() as u64);
     for replaced in prev {
         out.push(flags(replaced.tombstone, replaced.expires_at));
         put_dot(out, replaced.dot);
-        replaced.expires_at.iter().for_each(|&at| put_varint(out, at));
+        replaced.expires_at.iter().for_each(|&at| varint::put(out, at));
     }
 }
 

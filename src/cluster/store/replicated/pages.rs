@@ -8,7 +8,7 @@ use crate::store::failure::{Result, StoreFailure};
 use crate::store::layout::{self, LEAVES, first_key, leaf_of};
 use crate::store::operation::{CopiedLeaves, Page, Record};
 use crate::store::record::{each_intact, each_record_noting, loaded_bytes};
-use esker::encryption::shown;
+use esker::layers::shown;
 use esker::{Slice, Snapshot};
 use std::cell::Cell;
 use std::slice;

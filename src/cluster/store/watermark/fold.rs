@@ -5,7 +5,7 @@
 use super::Watermark;
 use crate::store::record::{self, HeadRecord, Leftover, newest};
 use esker::Slice;
-use esker::hooks::{Fold, Folded, Shadow};
+use esker::layers::{Fold, Folded, Shadow};
 use std::sync::Arc;
 
 /// The name of the fold. The engine stores it with every keyspace of records.

@@ -27,7 +27,7 @@ pub type KeyspaceLeaves = BTreeMap<KeyspaceId, Vec<Range<u32>>>;
 
 /// Appends the leaves of `partition` to `leaves`, which holds the leaves of lower partitions. `partitions` is
 /// the total number of partitions.
-pub fn add_leaves(leaves: &mut Vec<Range<u32>>, Partition(partition): Partition, partitions: u32) {
+pub(crate) fn add_leaves(leaves: &mut Vec<Range<u32>>, Partition(partition): Partition, partitions: u32) {
     let width = LEAVES / partitions;
     let start = partition * width;
     match leaves.last_mut().filter(|last| last.end == start) {

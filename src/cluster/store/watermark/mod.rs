@@ -24,8 +24,9 @@ mod trust;
 
 pub use fold::PREV_FOLD_NAME;
 pub(crate) use fold::PrevFold;
+pub use gained::KeyspaceLeaves;
+pub(crate) use gained::add_leaves;
 pub(crate) use gained::{GAINED_KEY, Gained};
-pub use gained::{KeyspaceLeaves, add_leaves};
 pub use lone_writes::LoneWrites;
 pub(crate) use settlement::SETTLEMENT_KEY;
 pub use settlement::Settlement;

@@ -157,7 +157,7 @@ mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;
     use crate::compaction::Choice;
-    use crate::hooks::{Fold, Folded, Shadow};
+    use crate::layers::{Fold, Folded, Shadow};
     use crate::options::{CompactionStrategy, KeyspaceOptions};
     use std::sync::Arc;
 

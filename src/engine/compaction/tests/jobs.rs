@@ -149,7 +149,7 @@ fn changing_the_strategy_keeps_every_answer() {
         let mut random = Random::new(seed);
         let mut store = Store::new(leveled(1500));
         for round in 0..30 {
-            store.options.compaction = strategies[random.below(2) as usize];
+            store.options.values.compaction = strategies[random.below(2) as usize];
             for _ in 0..60 {
                 let key = format!("key{:03}", random.below(150));
                 if random.below(4) == 0 { store.delete(&key) } else { store.put(&key, &format!("{round}")) }
@@ -483,7 +483,7 @@ fn what_a_format_cannot_hold_is_kept_beside_it() {
     for (at_top, seed) in [("bare", 1), ("block", 2)] {
         let mut options = options.clone();
         if at_top == "block" {
-            options.format = ByLevel::levels(["block".to_owned(), "bare".to_owned()]);
+            options.values.format = ByLevel::levels(["block".to_owned(), "bare".to_owned()]);
         }
         let mut random = Random::new(seed);
         let mut store = Store::with_format(options, Arc::new(Bare(BlockFormat::new())));

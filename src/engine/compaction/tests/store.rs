@@ -14,11 +14,11 @@ use crate::manifest::{
 use crate::memtable::{Memtable, entry_bound};
 use crate::metrics::Metrics;
 use crate::options::{KeyspaceOptions, TableIo};
-use crate::random::Random;
 use crate::read::TtlBuckets;
 use crate::tables::UnsyncedTable;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use esker_format_block::{BlockFormat, DictFormat};
+use esker_table::random::Random;
 use esker_table::{Fragments, Kind, LookupKey, ReadOptions, Run, SeqNo, TableFormat, Trailer};
 use std::collections::BTreeMap;
 use std::path::Path;

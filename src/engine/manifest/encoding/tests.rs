@@ -3,7 +3,7 @@
 
 use super::super::file_meta::tests::table;
 use super::*;
-use crate::options::{ByLevel, Chosen, CompactionStrategy, KeyspaceOptions};
+use crate::options::{ByLevel, CompactionStrategy, KeyspaceOptions};
 use esker_table::codec::Compression;
 use esker_table::random::Random;
 use std::time::Duration;
@@ -48,17 +48,17 @@ fn everything() -> VersionEdit {
         collector: Some("".into()),
         merge_operator: Some("esker.set".into()),
         kind: "replicated".into(),
-        own: Chosen::of(
-            &KeyspaceOptions::new()
-                .format(ByLevel::levels(["plain".into(), "block".into()]))
-                .compression(ByLevel::levels([Compression::None, Compression::Lz4, Compression::Zstd(-5)]))
-                .filter_bits(ByLevel::levels([12, 0]))
-                .block_bytes(1 << 20)
-                .compaction(CompactionStrategy::Leveled { l0_trigger: 1, ratio: 2, table_bytes: u64::MAX })
-                .ttl(Duration::MAX),
-        ),
-        inherited: Chosen::of(&KeyspaceOptions::new().no_ttl().compaction(CompactionStrategy::tiered())),
-        overruled: Chosen::of(&KeyspaceOptions::new().block_bytes(512)),
+        own: KeyspaceOptions::new()
+            .format(ByLevel::levels(["plain".into(), "block".into()]))
+            .compression(ByLevel::levels([Compression::None, Compression::Lz4, Compression::Zstd(-5)]))
+            .filter_bits(ByLevel::levels([12, 0]))
+            .block_bytes(1 << 20)
+            .compaction(CompactionStrategy::Leveled { l0_trigger: 1, ratio: 2, table_bytes: u64::MAX })
+            .ttl(Duration::MAX)
+            .chosen()
+            .clone(),
+        inherited: KeyspaceOptions::new().no_ttl().compaction(CompactionStrategy::tiered()).chosen().clone(),
+        overruled: KeyspaceOptions::new().block_bytes(512).chosen().clone(),
         prefers_dict: true,
         notes_overruled: true,
         keeps_ages: true,

@@ -3,7 +3,7 @@
 
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
-use crate::hooks::{Fold, Folded, Shadow};
+use crate::layers::{Fold, Folded, Shadow};
 use crate::manifest::encode_current;
 use crate::options::{ByLevel, CompactionStrategy, Compression};
 use crate::record::{LogHeader, LogKind, append_record, encode_header};
@@ -159,7 +159,7 @@ fn what_cannot_change_is_refused_and_changes_nothing() {
         assert!(matches!(&error, Error::Invalid { option: said, .. } if *said == option), "{error}");
     }
     keyspace.set_options(folded().log(true)).unwrap();
-    keyspace.set_options(keyspace.options().clone()).unwrap();
+    keyspace.set_options(KeyspaceOptions::clone(&keyspace.options())).unwrap();
     assert_eq!(keyspace.options().to_string(), "");
 }
 
@@ -251,7 +251,7 @@ fn a_store_of_the_first_release_has_the_defaults_until_it_gets_options() {
 fn a_builder_does_not_shorten_the_time_to_live_that_an_early_release_has_recorded() {
     use crate::manifest::{KeyspaceEdit, KeyspaceRecord, VersionEdit, VersionSet};
     let dir = tempfile::tempdir().unwrap();
-    let own = crate::options::Chosen::of(&ttl(7));
+    let own = ttl(7).chosen().clone();
     let record = KeyspaceRecord { name: "default".to_owned(), log: true, own, ..KeyspaceRecord::default() };
     let edit = VersionEdit::of(KeyspaceEdit { id: 0, record: Some(record), ..KeyspaceEdit::default() });
     let (env, first) =

@@ -27,7 +27,6 @@ use crate::key_file;
 use crate::manifest::{self, DataFile, StoreState};
 use crate::options::Recovery;
 use crate::store::{Core, known_log};
-use crate::sync::std_lock;
 use crate::tools::checkpoint::{KeepLog, Moment, copy_manifest, resting_keys, sync_resting};
 use crate::tools::verify::verify_log;
 use crate::wal;
@@ -52,8 +51,7 @@ impl Db {
     /// Only the tables and the part of the log that the directory lacks are copied, and each is checked for
     /// damage. No file is linked, so damage to the store does not reach the backup. The store remembers its
     /// [identity](crate::tools::Generation::identity), and the checksums of its tables, so that the next
-    /// backup need not read them. A store that was opened read-only remembers nothing: see
-    /// [`backup_for`](Db::backup_for).
+    /// backup need not read them. A store that was opened read-only remembers nothing.
     ///
     /// After an error or a crash, all earlier generations are intact, and the new one is complete or absent.
     ///
@@ -82,45 +80,11 @@ impl Db {
     }
 }
 
-/// # For layers: back up the store of another process
-impl Db {
-    /// Like [`backup`](Db::backup), but records the generation as a backup of the store in `origin`. `self`
-    /// must be open read-only. It must be either `origin` itself, perhaps as a [reader](Db::open_reader), or
-    /// a checkpoint of `origin` that was never opened for writing. Either way, you can back up a store that
-    /// another program has open.
-    ///
-    /// The generation has the path and the identity of `origin`. The identity and the checksums are
-    /// remembered there, in the files `STORE-ID` and `CHECKSUMS`.
-    ///
-    /// # Errors
-    /// Those of [`backup`](Db::backup). `Invalid` if this store was opened for writing. `NotEmpty` if
-    /// `origin` is a store of another engine.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let path = |name| dir.path().join(name);
-    /// use esker::{Db, tools::Backups};
-    /// let db = Db::open(path("store"))?;
-    /// db.put("k", "v")?;
-    /// db.checkpoint(path("checkpoint"))?;
-    ///
-    /// let checkpoint = Db::builder().read_only(true).open(path("checkpoint"))?;
-    /// let generation = checkpoint.backup_for(path("store"), path("backups"))?.generation;
-    /// assert!(generation.store.ends_with("store"));
-    ///
-    /// Backups::open(path("backups"))?.restore(None, path("restored"))?;
-    /// assert_eq!(Db::open(path("restored"))?.get("k")?.unwrap(), "v");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn backup_for(&self, origin: impl AsRef<Path>, to: impl Into<BackupPlace>) -> Result<BackupReport> {
-        let core = self.core();
-        if !core.read_only {
-            return Err(Error::invalid("backup_for", "open the store read-only, or use `backup`"));
-        }
-        let origin = absolute(&*core.store.env, origin.as_ref())?;
-        foreign::refuse_at(&*core.store.env, &origin)?;
-        backup(core, to.into(), &origin, true, None)
-    }
+/// Does the work of [`Db::backup_for`].
+pub(crate) fn backup_of_origin(core: &Core, origin: &Path, to: BackupPlace) -> Result<BackupReport> {
+    let origin = absolute(&*core.store.env, origin)?;
+    foreign::refuse_at(&*core.store.env, &origin)?;
+    backup(core, to, &origin, true, None)
 }
 
 fn absolute(env: &dyn Env, path: &Path) -> Result<PathBuf> {
@@ -332,7 +296,7 @@ impl Run<'_> {
     }
 
     fn add_side_files(&mut self, keys: &Keys) -> Result<()> {
-        let (ledger, dir) = (std_lock(&self.core.retention).for_a_copy(), Path::new(DIRECTORY));
+        let (ledger, dir) = (self.core.retention.lock().for_a_copy(), Path::new(DIRECTORY));
         ledger.write(&self.scratch, dir, keys)?;
         key_file::save(&self.scratch, dir, keys)?;
         let key_files = KEY_FILES.into_iter().filter(|_| keys.is_encrypted());

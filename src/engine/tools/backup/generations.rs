@@ -26,7 +26,7 @@ const MARK: &str = "ESKER-BACKUPS";
 
 /// A directory or a [bucket](BackupPlace) of backups made by [`Db::backup`](crate::Db::backup). Each complete
 /// backup is called a *generation*. Generations share identical files, and each can be restored or removed
-/// without the others. Several stores and [clusters](crate::tools::ClusterBackup) may use one directory.
+/// without the others. Several stores and clusters may use one directory.
 ///
 /// A backup or a removal needs exclusive access to the directory. Restores and verifications can run
 /// together. A call that finds the directory in use fails with [`Error::Io`] of the kind `WouldBlock`.

@@ -5,8 +5,9 @@ use super::lease::Lease;
 use super::open_files::OpenFiles;
 use super::packing::Packing;
 use super::sync_turn::SyncTurn;
+use crate::lock_order::{Ranked, rank};
 use crate::options::TableIo;
-use crate::sync::{AtomicU64, Mutex, Ordering, lock, std_lock};
+use crate::sync::{AtomicU64, Ordering, std_lock};
 use crate::wal::{Lsn, Segment};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use std::sync::atomic::AtomicBool;
 /// The log of an open store, without its [buffer](super::LogBuffer), which the commit lock protects.
 pub(crate) struct Log {
     /// `None` if the store is open read-only.
-    pub(crate) writer: Option<Mutex<LogWriter>>,
+    pub(crate) writer: Option<Ranked<LogWriter, { rank::LOG_WRITER }>>,
     /// Everything before this position was written to the operating system. It stands still during a lease.
     pub(crate) written: AtomicU64,
     /// Everything before this position is on the device.
@@ -24,7 +25,7 @@ pub(crate) struct Log {
     /// The number of the writer's segment.
     pub(crate) current: AtomicU64,
     /// The next segment, if background work has prepared it.
-    pub(crate) next: Mutex<Option<Segment>>,
+    pub(crate) next: Ranked<Option<Segment>, { rank::NEXT_SEGMENT }>,
     /// Whether background work should check if the next segment must be prepared.
     pub(crate) wants_rotation: AtomicBool,
     /// Closed segments that are still on disk, and their lengths. No other lock is taken under this one.
@@ -57,11 +58,11 @@ impl Log {
         };
         Log {
             current: AtomicU64::new(segment.as_ref().map_or(0, Segment::number)),
-            writer: segment.map(|segment| Mutex::new(writer(Arc::new(segment)))),
+            writer: segment.map(|segment| Ranked::new(writer(Arc::new(segment)))),
             written: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             sync_turn: SyncTurn::default(),
-            next: Mutex::new(None),
+            next: Ranked::new(None),
             wants_rotation: AtomicBool::new(true),
             closed: std::sync::Mutex::new(closed),
             untrimmed: std::sync::Mutex::default(),
@@ -75,7 +76,7 @@ impl Log {
 
     /// The number of the segment that is being written. `None` if the log is read-only.
     pub(crate) fn written_segment(&self) -> Option<u64> {
-        Some(lock(self.writer.as_ref()?).segment.number())
+        Some(self.writer.as_ref()?.lock().segment.number())
     }
 
     /// The number of the oldest segment on disk. `None` if the log is read-only. It does not wait for the

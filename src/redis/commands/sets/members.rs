@@ -6,7 +6,7 @@ use crate::commands::lists::first_key::pop_count;
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::ops::Range;
 
 /// `SCARD`, `HLEN` and `ZCARD`.

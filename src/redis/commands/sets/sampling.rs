@@ -6,7 +6,7 @@ use crate::collection::{Kind, score_of};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::collections::HashMap;
 
 /// Writes the header for `count` members. If each has a value, RESP3 has an array of pairs, and RESP2 a flat

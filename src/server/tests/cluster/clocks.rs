@@ -14,7 +14,10 @@ fn a_node_without_a_majority_of_clocks_sets_no_expiry() {
     cluster.heal();
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
-    assert_eq!(say(&cluster.nodes[0], "EXPIRE kept 900"), "1", "a node that is cut off keeps its time");
+    let left: u64 = say(&cluster.nodes[0], "TTL kept").parse().unwrap();
+    assert!((1..=600).contains(&left), "a node that is cut off keeps its time: {left}");
+    let refusal = say(&cluster.nodes[0], "EXPIRE kept 900");
+    assert!(refusal.starts_with("CLUSTERDOWN"), "it cannot rule out that its clocks stood still: {refusal}");
 
     cluster.restart(0);
     for line in ["SET key value PX 5000", "SETEX key 5 value", "EXPIRE kept 5", "EXPIREAT kept 5", "TIME"] {

@@ -9,7 +9,7 @@ const KEYS: usize = 100;
 
 /// It compresses badly, so that the records make the largest table.
 fn value(n: usize) -> String {
-    esker::random::Random::new(n as u64).bytes(100).iter().map(|byte| format!("{byte:02x}")).collect()
+    esker::layers::random::Random::new(n as u64).bytes(100).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Writes keys, and restarts the first node with a damaged table.

@@ -6,7 +6,7 @@ use super::growing::{drain_at, dry_run};
 use super::history::History;
 use super::load::Load;
 use super::process::{Process, Settings};
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_test_depth::skip;
 use std::fs::File;
 use std::io::Write as _;

@@ -9,7 +9,7 @@ use std::path::Path;
 /// Writes a key that is drawn from `seed` to the directory. Returns the flag that names it.
 pub(super) fn key_flag(directory: &Path, seed: u8) -> String {
     let path = directory.join(format!("key{seed}"));
-    fs::write(&path, esker::random::Random::new(seed.into()).bytes(32)).unwrap();
+    fs::write(&path, esker::layers::random::Random::new(seed.into()).bytes(32)).unwrap();
     format!("--key-file={}", path.display())
 }
 

@@ -12,7 +12,7 @@ use super::process::{PATIENCE, Process};
 use super::repair::repair;
 use super::reshaping::{BATCH, Sent, check, is_changing};
 use super::writers::{VALUE, Writers, key};
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::time::{Duration, Instant};
 
 /// The clients that write and read during the join.

@@ -4,7 +4,7 @@ use super::cluster::Cluster;
 use super::connection::{Answer, Connection};
 use super::history::{History, Operation, Outcome, elements};
 use super::is_full;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_test_depth::skip;
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};

@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use super::connection::{Answer, request};
 use super::process::Process;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_cluster::causality::Context;
 use esker_cluster::formation::DEFAULT_KEYSPACE;
 use esker_test_depth::by_depth;

@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use super::connection::{Answer, Connection, request};
 use super::is_full;
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};

@@ -5,7 +5,7 @@
 //! acknowledged write is missing.
 
 use super::connection::{Answer, Connection};
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};

@@ -142,7 +142,7 @@ fn a_restore_checks_its_key_before_it_copies() {
     let (db, backups, target) = (&scratch.db(), &scratch.path("backups"), &scratch.path("restored"));
     let [key, wrong] = &[1, 2].map(|seed| {
         let path = scratch.path(&format!("key{seed}"));
-        std::fs::write(&path, esker::random::Random::new(seed).bytes(32)).map(|()| path).unwrap()
+        std::fs::write(&path, esker::layers::random::Random::new(seed).bytes(32)).map(|()| path).unwrap()
     });
     esker(&["backup", "create", "--db", db, backups]).text(0);
     esker(&["encrypt", "--db", db, "--key-file", key]).text(0);

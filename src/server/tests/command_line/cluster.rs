@@ -31,10 +31,12 @@ fn status_shows_the_nodes_and_the_ring() {
     let first = Node::start(&scratch.path("first"), &["--zone", "attic"]);
     let nodes = three(&scratch, first);
     let [first, _, third] = &nodes;
+    // A node that has just joined may not know the time yet, and says so.
+    third.until(|status| status["node"]["troubles"].as_array().is_some_and(Vec::is_empty));
     let text = esker(&["cluster", "status", "--at", &third.http]);
     let lines: Vec<&str> = text.text(0).lines().collect();
     assert!(lines[0].contains("3 nodes") && lines[0].contains("forming"), "{}", lines[0]);
-    assert_eq!(lines.len(), 7);
+    assert_eq!(lines.len(), 7, "{lines:#?}");
     assert!(lines[5].starts_with("scrubbing: this node has "), "{}", lines[5]);
     assert!(lines[6].starts_with("may a node be taken down? "), "{}", lines[6]);
     let of = |address: &str| *lines.iter().find(|line| line.contains(address)).unwrap();

@@ -2,7 +2,7 @@
 
 use crate::archive::unpack_archive;
 use crate::process::{Ended, Scratch, esker, file_of, picture};
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::fs;
 
 const SECRET: &str = "a secret value";

@@ -4,7 +4,7 @@
 //! `ESKER_KILLS` sets the number of kills (5 by default), and `ESKER_SEED` the seed.
 
 use crate::process::{Scratch, command, esker};
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_test_depth::by_depth;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Stdio;

@@ -4,7 +4,8 @@
 use crate::archive::unpack_archive;
 use crate::process::{Scratch, esker, file_of, picture};
 use esker::Db;
-use esker::tools::{Backups, ClusterBackup, RepairOptions};
+use esker::layers::ClusterBackup;
+use esker::tools::{Backups, RepairOptions};
 use std::fs;
 
 /// Unpacks the real stores, and adds what is left of them after a loss of files. Returns each directory with

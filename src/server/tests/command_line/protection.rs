@@ -3,7 +3,7 @@
 use crate::node::Node;
 use crate::process::{Ended, Scratch, command, esker};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
@@ -167,7 +167,7 @@ fn the_node_takes_no_more_writes_when_the_last_ones_are_sent() {
     let backups = &scratch.path("backups");
     fs::create_dir(backups).unwrap();
     // The backup cannot finish while another process uses its directory.
-    let in_use = esker::tools::ClusterBackup::begin(backups).unwrap();
+    let in_use = esker::layers::ClusterBackup::begin(backups).unwrap();
     let node = Node::start(&scratch.db(), &["--backup-to", backups, "--shutdown-timeout=60s"]);
     assert_eq!(node.ask(&["SET", "k", "v"]), "+OK");
     let status = node.terminate_and(|node| {

@@ -2,7 +2,7 @@
 
 use crate::client::{Client, request};
 use crate::process::Server;
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use crate::client::{Client, request};
 use crate::http::get;
 use crate::process::Server;
 use crate::scripts::{eval, eval_quick, play};
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_test_depth::by_depth;
 use std::time::{Duration, Instant};
 

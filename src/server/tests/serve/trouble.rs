@@ -3,7 +3,7 @@
 
 use crate::client::{Client, request};
 use crate::process::Server;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_test_depth::skip;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

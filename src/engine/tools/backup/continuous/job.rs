@@ -3,6 +3,7 @@
 use super::backlog::Backlog;
 use super::options::ContinuousOptions;
 use super::signals::Signals;
+use crate::lock_order::{Ranked, rank};
 use crate::store::{Archiver, BackupLag, Core};
 use crate::sync::std_lock;
 use crate::tools::backup::identity::IdentityFile;
@@ -16,7 +17,7 @@ pub(super) struct Job {
     pub(super) storage: Storage,
     pub(super) options: ContinuousOptions,
     pub(super) signals: Arc<Signals>,
-    pub(super) backlog: Mutex<Backlog>,
+    pub(super) backlog: Ranked<Backlog, { rank::BACKLOG }>,
     /// See [`Turn`](crate::tools::backup::sweep::Turn).
     pub(super) turn: Mutex<()>,
     pub(super) lag: Weak<Mutex<BackupLag>>,
@@ -48,7 +49,7 @@ impl Job {
     /// [Tends](Backlog::tend) the backlog until the backup is stopped.
     pub(super) fn tend_backlog(&self) {
         while self.signals.sleep(self.after_interval(), u64::MAX, || false) {
-            std_lock(&self.backlog).tend();
+            self.backlog.lock().tend();
         }
     }
 }
@@ -56,6 +57,6 @@ impl Job {
 impl Archiver for Job {
     fn add_sync_point(&self) {
         // The next round meets the same error, and reports it.
-        let _ = std_lock(&self.backlog).add_sync_point();
+        let _ = self.backlog.lock().add_sync_point();
     }
 }

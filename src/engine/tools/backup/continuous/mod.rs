@@ -26,6 +26,7 @@ use crate::api::Db;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::Background;
+use crate::lock_order::Ranked;
 use crate::store::{BackupLag, BackupStats};
 use crate::sync::std_lock;
 use backlog::Backlog;
@@ -99,7 +100,7 @@ impl Db {
         drop(shown);
         let job = Arc::new(Job {
             core: core.clone(),
-            backlog: Mutex::new(Backlog::open(core.clone(), &storage.place, options.clone())),
+            backlog: Ranked::new(Backlog::open(core.clone(), &storage.place, options.clone())),
             storage,
             options,
             signals: signals.clone(),
@@ -172,7 +173,7 @@ impl Drop for ContinuousBackup {
         std_lock(&self.lag).has_ended = true;
         // The shipper may hang in a request until the process ends.
         if let Some(job) = self.job.upgrade() {
-            std_lock(&job.backlog).close();
+            job.backlog.lock().close();
         }
         self.signals.stop();
     }

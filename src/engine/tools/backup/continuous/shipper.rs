@@ -98,7 +98,7 @@ impl Shipper {
     /// Works until the backup is stopped or the store is closed.
     pub(super) fn run(mut self) {
         let job = self.job.clone();
-        let _alone = std_lock(&job.core.locks.shipping);
+        let _alone = job.core.locks.shipping.lock();
         while job.core.store.health.check_open().is_ok() && !job.signals.is_stopped() {
             let deadline = job.after_interval();
             let seen = job.signals.last_ticket();
@@ -177,13 +177,13 @@ impl Shipper {
     /// Sends the log, and saves what it could not send.
     fn ship(&mut self) -> Result<()> {
         let round = self.round();
-        std_lock(&self.job.backlog).round_began_at = Some(round.began_at);
+        self.job.backlog.lock().round_began_at = Some(round.began_at);
         let outcome = match self.send_log() {
             Ok(Some(last)) => self.confirm(round, last),
             Ok(None) => Ok(()),
             Err(error) => Err(error),
         };
-        let mut backlog = std_lock(&self.job.backlog);
+        let mut backlog = self.job.backlog.lock();
         backlog.round_began_at = None;
         if outcome.is_err() {
             backlog.save();
@@ -198,14 +198,14 @@ impl Shipper {
     /// before that.
     fn send_log(&self) -> Result<Option<SeqNo>> {
         let backlog = &self.job.backlog;
-        let goal = std_lock(backlog).add_sync_point()?;
+        let goal = backlog.lock().add_sync_point()?;
         let began_at = self.job.now();
         while !self.job.has_passed(FOR_EARLIER_ARCHIVES, Some(began_at)) {
-            let Some((chunk, bytes)) = std_lock(backlog).next_earlier()? else { break };
+            let Some((chunk, bytes)) = backlog.lock().next_earlier()? else { break };
             self.send(chunk, &bytes)?;
         }
-        while !goal.is_some_and(|last| std_lock(backlog).has_sent(last)) {
-            let Some((chunk, bytes)) = std_lock(backlog).next_current()? else { return Ok(None) };
+        while !goal.is_some_and(|last| backlog.lock().has_sent(last)) {
+            let Some((chunk, bytes)) = backlog.lock().next_current()? else { return Ok(None) };
             self.send(chunk, &bytes)?;
         }
         Ok(goal)
@@ -217,11 +217,11 @@ impl Shipper {
         match chunk.write(&job.storage, bytes) {
             Ok(()) => {
                 job.show(|lag| lag.stats.shipped_bytes += bytes.len() as u64);
-                std_lock(&job.backlog).note_sent(chunk.archive, job.now().saturating_sub(began_at))
+                job.backlog.lock().note_sent(chunk.archive, job.now().saturating_sub(began_at))
             }
             // Somebody has removed the archive from its directory.
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-                std_lock(&job.backlog).discard(chunk.archive);
+                job.backlog.lock().discard(chunk.archive);
                 Ok(())
             }
             Err(error) => Err(error),
@@ -238,7 +238,7 @@ impl Shipper {
                 let is_new_promise = last > base.seen_with || self.job.signals.is_awaited();
                 let is_due = is_new_promise || self.job.has_passed(LONG_PAUSE, Some(base.read_whole_at));
                 if is_due && !base.is_there(&self.job)? {
-                    std_lock(&self.job.backlog).discard(base.archive);
+                    self.job.backlog.lock().discard(base.archive);
                     self.job.show(|lag| lag.stats.seqno = None);
                     let what =
                         "the generation of the continuous backup is removed or damaged; a new one follows";
@@ -277,7 +277,7 @@ impl Shipper {
         let archive = if let State::Archiving(base) = &self.state {
             base.archive
         } else {
-            let archive = std_lock(&job.backlog).begin_archive()?;
+            let archive = job.backlog.lock().begin_archive()?;
             self.state = State::FirstGeneration { sent: None };
             archive
         };
@@ -291,7 +291,7 @@ impl Shipper {
         let round = self.round();
         let made = self.ship_beside(&make, &continued.is_ready);
         if made.is_err() && is_first {
-            std_lock(&job.backlog).discard(archive);
+            job.backlog.lock().discard(archive);
             self.state = State::NoArchive;
         }
         self.note_generation(archive, made?.generation, round);
@@ -314,7 +314,7 @@ impl Shipper {
             State::NoArchive => Reach::default(),
         };
         let before = std::mem::replace(&mut self.state, State::Archiving(Box::new(base)));
-        std_lock(&self.job.backlog).note_base();
+        self.job.backlog.lock().note_base();
         self.note_success(round, seqno);
         if let State::FirstGeneration { sent: Some((round, last)) } = before {
             self.note_success(round, last);
@@ -388,7 +388,7 @@ impl Drop for Shipper {
             let millis = job.storage.env.now_millis();
             job.identity_file().note_reached(base.generation.as_parent(base.seen_with, millis));
         }
-        std_lock(&job.backlog).close();
+        job.backlog.lock().close();
         job.signals.stop();
         job.signals.end();
     }

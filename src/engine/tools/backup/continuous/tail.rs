@@ -8,7 +8,6 @@ use crate::retention::{Anchor, FeedHold};
 use crate::sorted::FlatMap;
 use crate::store::Core;
 use crate::store::store_id::random;
-use crate::sync::std_lock;
 use crate::tools::backup::archive::{CLOCK_SLACK_MILLIS, Chunk, begin_chunk, commit_of};
 use crate::wal::{Follower, LogPlace};
 use esker_table::SeqNo;
@@ -64,7 +63,7 @@ impl Tail {
     pub(super) fn begin(core: &Arc<Core>, max_kept_bytes: u64) -> Tail {
         let option_changes = core.unnumbered.option_changes.load(SeqCst);
         let (keys, keyspaces) = (core.store.keys().frozen(), keyspaces(core));
-        let mut retention = std_lock(&core.retention);
+        let mut retention = core.retention.lock();
         let anchor = retention.now(&core.committer);
         let hold = retention.add_feed(anchor);
         retention
@@ -141,7 +140,7 @@ impl Tail {
 
     /// Changes how much log the store keeps for it.
     pub(super) fn limit(&self, max_kept_bytes: u64) {
-        if let Some(hold) = std_lock(&self.core.retention).feeds.get_mut(&self.hold) {
+        if let Some(hold) = self.core.retention.lock().feeds.get_mut(&self.hold) {
             hold.backup_bytes = Some(max_kept_bytes);
         }
     }
@@ -195,7 +194,7 @@ impl Tail {
 
     /// Whether the store has stopped keeping the log.
     fn is_overrun(&self) -> bool {
-        !std_lock(&self.core.retention).feeds.contains_key(&self.hold)
+        !self.core.retention.lock().feeds.contains_key(&self.hold)
     }
 
     /// Lets the store remove the segments that are read.
@@ -204,7 +203,7 @@ impl Tail {
         if self.next == self.end.since && self.log.segment() < self.end.segment {
             self.log = self.core.store.follow_log(self.end.segment);
         }
-        let mut retention = std_lock(&self.core.retention);
+        let mut retention = self.core.retention.lock();
         if let Some(hold) = retention.feeds.get_mut(&self.hold) {
             hold.anchor = Some(Anchor { since: self.next, segment: self.log.segment() });
             retention.prune(&self.core.store);
@@ -216,7 +215,7 @@ impl Drop for Tail {
     fn drop(&mut self) {
         // In a forked child, the files belong to the parent.
         if !self.core.is_inherited() {
-            let mut retention = std_lock(&self.core.retention);
+            let mut retention = self.core.retention.lock();
             retention.feeds.remove(&self.hold);
             retention.prune(&self.core.store);
         }

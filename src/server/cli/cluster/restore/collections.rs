@@ -11,7 +11,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::say;
 use crate::database::is_collection;
 use esker::Slice;
-use esker::encryption::shown;
+use esker::layers::shown;
 use esker_cluster::NodeId;
 use esker_cluster::store::Offline;
 use esker_redis::keyspace::{PageSource, is_page};

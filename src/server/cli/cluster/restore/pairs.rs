@@ -6,7 +6,7 @@ use super::source::unreadable;
 use crate::backup::protocol::{Pair, Value};
 use crate::cli::failure::Failure;
 use crate::database::ExpiryLookup;
-use esker::encryption::shown;
+use esker::layers::shown;
 use esker::{Db, Slice};
 use esker_cluster::causality::Sibling;
 use esker_cluster::consensus::is_bookkeeping;

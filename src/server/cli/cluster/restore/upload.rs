@@ -9,7 +9,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::say;
 use crate::cli::progress;
 use crate::config::show_conflicts;
-use esker::encryption::shown;
+use esker::layers::shown;
 use esker_cluster::store::{MAX_USER_KEY_LEN, StoreConfig};
 use esker_redis::keyspace::is_page;
 use prost::Message as _;

@@ -11,7 +11,7 @@ use super::population::{Population, TAG, sizes};
 use super::requests::Request;
 use super::server::Redis;
 use crate::process::Server;
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::collections::BTreeSet;
 
 /// The steps of a sequence. A step has up to a dozen requests.

@@ -1,7 +1,7 @@
 //! Random scripts, which must give the same replies in Redis and Esker.
 
 use super::requests::{LIST_KEYS, Request, list_request};
-use esker::random::Random;
+use esker::layers::random::Random;
 
 /// Writes bytes as a string of Lua.
 pub(super) fn quoted(bytes: &[u8]) -> String {

@@ -21,7 +21,7 @@ mod subscribers;
 
 use crate::process::Server;
 use answers::Connection;
-use esker::random::Random;
+use esker::layers::random::Random;
 use esker_test_depth::{by_depth, skip};
 use pair::{Pair, words};
 use requests::{SHAPES, request};

@@ -3,7 +3,7 @@
 
 use super::families::PHRASES;
 use super::requests::{FRACTIONS, NUMBERS, Request, VALUES, expand};
-use esker::random::Random;
+use esker::layers::random::Random;
 use std::ops::Range;
 
 /// The hash tag of all keys.

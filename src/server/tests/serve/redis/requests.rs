@@ -1,6 +1,6 @@
 //! Random requests for every command, some with invalid arguments.
 
-use esker::random::Random;
+use esker::layers::random::Random;
 
 pub(super) type Request = Vec<Vec<u8>>;
 

@@ -5,7 +5,7 @@ use super::pair::{Pair, describe, words};
 use super::requests::{Request, expand};
 use super::server::Redis;
 use crate::process::Server;
-use esker::random::Random;
+use esker::layers::random::Random;
 
 const STEPS: usize = 80;
 

@@ -1,7 +1,6 @@
 //! [`KeptFiles`]: keeps a store from removing files while a program copies them.
 
 use crate::Db;
-use crate::sync::std_lock;
 use std::sync::atomic::Ordering;
 
 /// While this exists, the store removes no table and no segment of its log. It keeps the store open.
@@ -9,7 +8,7 @@ use std::sync::atomic::Ordering;
 #[must_use = "the store removes files again when this is dropped"]
 pub struct KeptFiles(Db);
 
-/// # For layers: keep and remove files
+#[doc(hidden)]
 impl Db {
     /// Stops the removal of replaced tables and of old log segments, so the directory only grows. To copy a
     /// whole store, use [`checkpoint`](Db::checkpoint): the MANIFEST and the log still change.
@@ -18,7 +17,7 @@ impl Db {
         if core.is_inherited() {
             return KeptFiles(self.clone());
         }
-        *std_lock(&core.locks.log_readers) += 1;
+        *core.locks.log_readers.lock() += 1;
         core.locks.table_keepers.fetch_add(1, Ordering::SeqCst);
         // Waits for a removal that has begun.
         core.remove_replaced();
@@ -41,7 +40,7 @@ impl Drop for KeptFiles {
         if core.is_inherited() {
             return;
         }
-        *std_lock(&core.locks.log_readers) -= 1;
+        *core.locks.log_readers.lock() -= 1;
         core.locks.table_keepers.fetch_sub(1, Ordering::SeqCst);
         if core.store.health.check_writable().is_ok() {
             core.remove_old_segments();

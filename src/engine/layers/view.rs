@@ -1,11 +1,12 @@
 //! [`View`]: a consistent view of a keyspace, for layers that maintain digests of its contents.
 
 use crate::Slice;
+use crate::api::Keyspace;
 use crate::entry::{Entry, is_operand};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::memtable::MemtableCursor;
-use crate::read::ReadState;
+use crate::read::{Bounds, Reach, ReadOptions, ReadState};
 use esker_table::{Found, SeqNo};
 use std::fmt;
 use std::ops::Range;
@@ -64,6 +65,30 @@ pub struct TableInfo {
     /// was written without it, or if it is [unreadable](crate::Keyspace::unreadable_tables) and cannot be
     /// opened.
     pub collected: Option<Vec<u8>>,
+}
+
+#[doc(hidden)]
+impl Keyspace {
+    /// A consistent view of the keyspace: the bytes that its collector stored in each table, and every put
+    /// and delete that is in no table yet.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    pub fn view(&self) -> Result<View> {
+        self.check_open()?;
+        let _still = self.core().hold_still();
+        let keyspace = self.newest()?;
+        loop {
+            let state = keyspace.read_state();
+            let seqno = self.core().committer.visible();
+            // If the memtable was replaced in between, writes up to `seqno` may be only in the new one.
+            if Arc::ptr_eq(&state, &keyspace.read_state()) {
+                let all = Reach::Within(&Bounds::all());
+                let seqno = self.seqno_to_read(&state, all, seqno, &ReadOptions::default())?;
+                return View::new(state, seqno, &keyspace);
+            }
+        }
+    }
 }
 
 impl View {

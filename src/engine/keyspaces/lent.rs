@@ -1,12 +1,11 @@
 //! [`Lent`]: values that were lent out by plain reference, and so must live as long as the lender.
 //!
-//! [`Keyspace::options`](crate::Keyspace::options) returns a reference, although the options may be replaced
-//! at any time. So each handle keeps the options that it has returned. All others are freed as soon as they
-//! are replaced.
+//! [`Keyspace::name`](crate::Keyspace::name) returns a reference, although the keyspace may be renamed at any
+//! time. So it keeps all its names.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Keeps values until it is dropped. A clone is empty. See the module documentation.
+/// Keeps values until it is dropped. See the module documentation.
 #[derive(Debug)]
 pub(crate) struct Lent<T>(OnceLock<Box<Values<T>>>);
 
@@ -55,12 +54,6 @@ impl<T> Lent<T> {
 impl<T> Default for Lent<T> {
     fn default() -> Lent<T> {
         Lent(OnceLock::new())
-    }
-}
-
-impl<T> Clone for Lent<T> {
-    fn clone(&self) -> Lent<T> {
-        Lent::default()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Writes that happen only if some keys have not changed. A layer with its own rules for transactions builds
 //! on these.
 
-use super::{Keyspace, Snapshot, Spilled, large};
+use crate::api::{Keyspace, Snapshot, Spilled, large};
 use crate::batch::WriteBatch;
 use crate::conflicts::ReadSet;
 use crate::error::{Error, Result};
@@ -10,6 +10,7 @@ use crate::write::committer::Until;
 use esker_table::LookupKey;
 use esker_table::key::MAX_SEQNO;
 
+#[doc(hidden)]
 impl Snapshot {
     /// Whether the key was written, deleted or ingested after this snapshot, even with the value that it had.
     /// Only if the key had no value and has none again, a flush or a compaction may have removed all traces

@@ -3,7 +3,6 @@
 //! Such a store is read-only, and only its MANIFEST is new. That is in memory, and says where each table
 //! lies. Writes that are in no table become one in memory. A checkpoint makes an ordinary store of it all.
 
-use super::table_writer::{Output, TABLE_BYTES};
 use crate::api::{Builder, Db, check_name};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::batch::WriteBatch;
@@ -21,6 +20,7 @@ use crate::options::KeyspaceOptions;
 use crate::salvage;
 use crate::sorted::sort_by_key;
 use crate::store::{self, DEFAULT_KEYSPACE_NAME, Settings, recorded};
+use crate::tools::table_writer::{Output, TABLE_BYTES};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{FormatId, Fragments, Properties, SeqNo, Slice};
 use std::cmp::Reverse;
@@ -213,7 +213,7 @@ impl KeyspaceParts {
     }
 }
 
-/// # For layers: assemble a store
+#[doc(hidden)]
 impl Builder {
     /// Opens a read-only store whose tables lie elsewhere, and writes no file. The crate `esker-migrate` uses
     /// this for the directories of LevelDB and RocksDB. A [checkpoint](Db::checkpoint) of it links the tables
@@ -226,7 +226,7 @@ impl Builder {
     /// an unknown table format.
     ///
     /// ```
-    /// let mut users = esker::tools::KeyspaceParts::new("users");
+    /// let mut users = esker::layers::KeyspaceParts::new("users");
     /// users.put(b"1", b"ada")?;
     /// let db = esker::Db::builder().open_assembled(&[users], None)?;
     /// assert_eq!(db.keyspace("users")?.get("1")?.unwrap(), "ada");
