@@ -58,10 +58,34 @@ pub(crate) mod rank {
 #[derive(Debug, Default)]
 pub(crate) struct Ranked<T, const RANK: u8>(Mutex<T>);
 
+/// The same with the standard library's mutex, for what outlives a model of loom; see [`sync::std_lock`].
+#[derive(Debug)]
+pub(crate) struct StdRanked<T, const RANK: u8>(std::sync::Mutex<T>);
+
 /// Holds a [`Ranked`] mutex.
-pub(crate) struct Guard<'a, T> {
-    guard: MutexGuard<'a, T>,
+pub(crate) type Guard<'a, T> = Holding<MutexGuard<'a, T>>;
+
+/// The guard of a mutex, and its rank.
+pub(crate) struct Holding<G> {
+    guard: G,
     _held: held::Held,
+}
+
+impl<T, const RANK: u8> StdRanked<T, RANK> {
+    pub(crate) fn new(value: T) -> Self {
+        StdRanked(std::sync::Mutex::new(value))
+    }
+
+    #[cfg_attr(debug_assertions, track_caller)]
+    pub(crate) fn lock(&self) -> Holding<std::sync::MutexGuard<'_, T>> {
+        held::check(RANK);
+        Holding { guard: sync::std_lock(&self.0), _held: held::Held::new(RANK) }
+    }
+
+    /// The value, without locking.
+    pub(crate) fn get_mut(&mut self) -> &mut T {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl<T, const RANK: u8> Ranked<T, RANK> {
@@ -73,7 +97,7 @@ impl<T, const RANK: u8> Ranked<T, RANK> {
     #[cfg_attr(debug_assertions, track_caller)]
     pub(crate) fn lock(&self) -> Guard<'_, T> {
         held::check(RANK);
-        Guard { guard: sync::lock(&self.0), _held: held::Held::new(RANK) }
+        Holding { guard: sync::lock(&self.0), _held: held::Held::new(RANK) }
     }
 
     /// Like [`lock`](Self::lock), for a thread that holds others of this rank. All such threads must take them
@@ -81,42 +105,42 @@ impl<T, const RANK: u8> Ranked<T, RANK> {
     #[cfg_attr(debug_assertions, track_caller)]
     pub(crate) fn lock_beside_equals(&self) -> Guard<'_, T> {
         held::check(RANK + 1);
-        Guard { guard: sync::lock(&self.0), _held: held::Held::new(RANK) }
+        Holding { guard: sync::lock(&self.0), _held: held::Held::new(RANK) }
     }
 
     /// Takes the lock if it is free. This never waits, so it may come in any order.
     #[inline]
     pub(crate) fn try_lock(&self) -> Option<Guard<'_, T>> {
         let guard = sync::try_lock(&self.0)?;
-        Some(Guard { guard, _held: held::Held::new(RANK) })
+        Some(Holding { guard, _held: held::Held::new(RANK) })
     }
 }
 
 impl<T> Guard<'_, T> {
     /// Releases the lock while it waits for `condition`.
     pub(crate) fn wait(self, condition: &Condvar) -> Self {
-        Guard { guard: sync::wait(condition, self.guard), _held: self._held }
+        Holding { guard: sync::wait(condition, self.guard), _held: self._held }
     }
 
     /// The same for at most `time`.
     pub(crate) fn wait_timeout(self, condition: &Condvar, time: Duration) -> Self {
         let (guard, _) = condition.wait_timeout(self.guard, time).unwrap_or_else(PoisonError::into_inner);
-        Guard { guard, _held: self._held }
+        Holding { guard, _held: self._held }
     }
 }
 
-impl<T> Deref for Guard<'_, T> {
-    type Target = T;
+impl<G: Deref> Deref for Holding<G> {
+    type Target = G::Target;
 
     #[inline]
-    fn deref(&self) -> &T {
+    fn deref(&self) -> &G::Target {
         &self.guard
     }
 }
 
-impl<T> DerefMut for Guard<'_, T> {
+impl<G: DerefMut> DerefMut for Holding<G> {
     #[inline]
-    fn deref_mut(&mut self) -> &mut T {
+    fn deref_mut(&mut self) -> &mut G::Target {
         &mut self.guard
     }
 }

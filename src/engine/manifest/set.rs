@@ -29,7 +29,7 @@ use super::version::Version;
 use crate::encryption::{Keys, PLAIN};
 use crate::fs::filename::{BYPASSED, FileName};
 use crate::fs::{self, Env};
-use crate::lock_order::{Ranked, rank};
+use crate::lock_order::{StdRanked, rank};
 use crate::options::Recovery;
 use crate::record::LogEnd;
 use crate::sync::std_lock;
@@ -73,7 +73,7 @@ pub(crate) struct VersionSet {
     /// What all files of the store are encrypted with.
     pub(crate) keys: Keys,
     /// Locked before `state`, never after it.
-    log: Ranked<Log, { rank::MANIFEST }>,
+    log: StdRanked<Log, { rank::MANIFEST }>,
     state: Mutex<StoreState>,
     next_file: AtomicU64,
     next_keyspace: AtomicU32,
@@ -142,7 +142,7 @@ impl VersionSet {
             env,
             dir: dir.to_owned(),
             keys: keys.clone(),
-            log: Ranked::new(log),
+            log: StdRanked::new(log),
             next_file: AtomicU64::new(state.next_file),
             next_keyspace: AtomicU32::new(state.next_keyspace),
             state: Mutex::new(state),
@@ -248,10 +248,10 @@ impl VersionSet {
     }
 
     /// Takes the state of `newer`, which was loaded later from the same store. Both must be read-only.
-    pub(crate) fn take_over(&self, newer: VersionSet) {
+    pub(crate) fn take_over(&self, mut newer: VersionSet) {
         let mut log = self.log.lock();
         if matches!(*log, Log::Loaded(..)) {
-            std::mem::swap(&mut *log, &mut newer.log.lock_beside_equals());
+            std::mem::swap(&mut *log, newer.log.get_mut());
         }
         *std_lock(&self.state) = std::mem::take(&mut std_lock(&newer.state));
         *std_lock(&self.left_tmp) = std::mem::take(&mut std_lock(&newer.left_tmp));
