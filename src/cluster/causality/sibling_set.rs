@@ -115,7 +115,7 @@ impl SiblingSet {
     /// covers. In causal mode the other siblings stay.
     ///
     /// The write's dot must be new: above all counters of its actor in the clock. In causal mode, the set
-    /// must know [every exception](SiblingSet::unknown_to) of `seen`.
+    /// must know every exception of `seen`.
     pub fn put(&mut self, seen: &Context, sibling: Sibling, mode: ConflictMode) {
         debug_assert!(!self.clock.covers(sibling.dot), "a dot is given once");
         debug_assert!(mode != ConflictMode::Causal || self.unknown_to(seen).is_none());

@@ -73,7 +73,7 @@ pub(crate) fn is_journal(key: &[u8]) -> bool {
     key.ends_with(JOURNAL) && hash_tag(key).is_some_and(|tag| 1 + tag.len() + JOURNAL.len() == key.len())
 }
 
-/// Whether `key` names a [journal](is_journal) or a [receipt](Group::receipt). Scans, counts, exports and
+/// Whether `key` names a journal or a [receipt](Group::receipt). Scans, counts, exports and
 /// restores skip both.
 pub fn is_bookkeeping(key: &[u8]) -> bool {
     let fills_key = |tag: &[u8]| tag.len() + "{}".len() + size_of::<u64>() + RECEIPT.len() == key.len();

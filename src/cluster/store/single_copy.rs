@@ -251,8 +251,7 @@ impl Store {
     /// # Errors
     /// Those of [`get`](Store::get); `TooLong`; `ReadOnly`; `Busy` if the engine is too far behind. Nothing
     /// was written then.
-    #[cfg(test)]
-    pub(crate) fn update<T>(
+    pub fn update<T>(
         &self,
         keyspace: KeyspaceId,
         key: &[u8],
@@ -313,7 +312,7 @@ impl Store {
     ///
     /// # Errors
     /// Those of [`update`](Store::update), and the error of `change`. Nothing was written then.
-    pub(crate) fn update_all<T, E: From<StoreFailure>>(
+    pub fn update_all<T, E: From<StoreFailure>>(
         &self,
         keyspace: KeyspaceId,
         keys: &[&[u8]],

@@ -166,8 +166,8 @@ impl Keyspace {
     /// [`Cursor::expires_at`](crate::Cursor::expires_at).
     ///
     /// That is the entry's [own time](Keyspace::put_expiring) or the end of its [time to
-    /// live](KeyspaceOptions::ttl), whichever comes first. Writes that follow closely can put off the latter
-    /// by up to a 32nd of the time to live.
+    /// live](crate::KeyspaceOptions::ttl), whichever comes first. Writes that follow closely can put off the
+    /// latter by up to a 32nd of the time to live.
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get).
