@@ -31,8 +31,6 @@ fn status_shows_the_nodes_and_the_ring() {
     let first = Node::start(&scratch.path("first"), &["--zone", "attic"]);
     let nodes = three(&scratch, first);
     let [first, _, third] = &nodes;
-    // A node that has just joined may not know the time yet, and says so.
-    third.until(|status| status["node"]["troubles"].as_array().is_some_and(Vec::is_empty));
     let text = esker(&["cluster", "status", "--at", &third.http]);
     let lines: Vec<&str> = text.text(0).lines().collect();
     assert!(lines[0].contains("3 nodes") && lines[0].contains("forming"), "{}", lines[0]);
