@@ -100,8 +100,8 @@ impl<T, const RANK: u8> Ranked<T, RANK> {
         Holding { guard: sync::lock(&self.0), _held: held::Held::new(RANK) }
     }
 
-    /// Like [`lock`](Self::lock), for a thread that holds others of this rank. All such threads must take them
-    /// in one order.
+    /// Like [`lock`](Self::lock), for a thread that holds others of this rank. All such threads must take
+    /// them in one order.
     #[cfg_attr(debug_assertions, track_caller)]
     pub(crate) fn lock_beside_equals(&self) -> Guard<'_, T> {
         held::check(RANK + 1);
