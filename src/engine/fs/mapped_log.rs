@@ -1,12 +1,10 @@
-//! [`MappedLog`]: a log file whose end is mapped, so that writers can put their records straight into it.
+//! [`MappedLog`]: a log file whose records are copied into a memory map of the file's end.
 //!
 //! For a record of a hundred bytes, the write system call takes longer than all the rest of a put. So the log
-//! extends the file with zeros, maps them, and [leases](ReadyPages) them to the writers. The mapped pages are
-//! in the page cache, so a record survives a process crash just as if a system call had written it.
-//!
-//! Every other record is appended by one system call: long ones, those between two leases, and all while the
-//! log is synced often. The kernel tracks dirty mapped memory in large units, so a sync after a few mapped
-//! bytes would write much more than those bytes.
+//! extends the file with zeros, maps them, and copies records into the map. The mapped pages are in the page
+//! cache, so a record survives a process crash just as if a system call had written it. The log still uses
+//! system calls for long records, and for all records while it is synced often. The kernel tracks dirty
+//! mapped memory in large units, so a sync after a few mapped bytes would write much more than those bytes.
 //!
 //! ```text
 //!   file  ├───────────── records ─────────────┤00000000000000┤
@@ -15,7 +13,7 @@
 //! ```
 //!
 //! Making pages ready takes far longer than filling them. So one thread [prepares](WritableFile::prepare) the
-//! next pages while others fill those that are ready.
+//! next pages while others append to those that are ready, or [fill](ReadyPages) them.
 //!
 //! This file uses `unsafe`. Why it is sound: the engine has just created the file, and the store's directory
 //! is locked. Nobody else maps the file. Only its writer reads a record through the map: others use pread.
@@ -86,7 +84,7 @@ struct AppendState {
     window: Option<MapWindow>,
     /// Whether the map is disabled, so that system calls write all further records.
     is_plain: bool,
-    /// Whether the last appended record was one that a lease could have taken.
+    /// Whether the last record was meant for the map.
     uses_map: bool,
     /// How much is mapped at once, a multiple of [`STEP`].
     mapped: usize,
@@ -169,6 +167,18 @@ impl MappedLog {
         }
         is_done
     }
+
+    /// Appends `bytes` if they are meant for the map, and its ready part has room for them.
+    #[inline]
+    fn append_if_ready(&self, bytes: &[u8]) -> bool {
+        let end = &mut *std_lock(&self.end);
+        end.uses_map = bytes.len() < LONG_RECORD && end.is_seldom_synced();
+        let is_ready = end.uses_map && end.ready_bytes() >= bytes.len();
+        if is_ready {
+            end.lay(bytes);
+        }
+        is_ready
+    }
 }
 
 impl AppendState {
@@ -188,6 +198,20 @@ impl AppendState {
     #[inline]
     fn ready_end(&self) -> u64 {
         self.window.as_ref().map_or(0, |window| window.start + window.ready as u64)
+    }
+
+    /// Copies as much of `bytes` as fits into the ready part of the map. Returns the number of bytes copied.
+    #[inline]
+    fn lay(&mut self, bytes: &[u8]) -> usize {
+        let n = bytes.len().min(self.ready_bytes());
+        if let Some(window) = self.window.as_mut().filter(|_| n > 0) {
+            let at = (self.len - window.start) as usize;
+            // SAFETY: these `n` bytes lie in the ready part of the map, which outside of a lease only the
+            // holder of this state touches.
+            unsafe { window.base.get_mut().add(at).copy_from_nonoverlapping(bytes.as_ptr(), n) };
+            self.len += n as u64;
+        }
+        n
     }
 
     /// Prepares the next [`STEP`] bytes of the window. Maps the next window first if this one is full.
@@ -273,17 +297,33 @@ impl ReadyPages for MappedLog {
 
 impl WritableFile for MappedLog {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        if self.append_if_ready(bytes) {
+            return Ok(());
+        }
         let map = &mut *std_lock(&self.beyond);
         let end = &mut *std_lock(&self.end);
-        end.uses_map = bytes.len() < LONG_RECORD && end.is_seldom_synced();
-        self.file.write_all_at(bytes, end.len)?;
-        end.len += bytes.len() as u64;
-        end.room_end = end.room_end.max(end.len);
-        // A lease may follow, and needs room for another such record.
-        let lacks_pages = end.uses_map && !end.is_plain && end.ready_bytes() < bytes.len();
-        if lacks_pages && end.make_ready(&self.file, map).is_err() {
-            end.is_plain = true;
-            end.window = None;
+        let mut rest = bytes;
+        if end.uses_map {
+            rest = &rest[end.lay(rest)..];
+            while !rest.is_empty() && !end.is_plain {
+                match end.make_ready(&self.file, map) {
+                    Ok(()) => rest = &rest[end.lay(rest)..],
+                    Err(_) => (end.is_plain, end.window) = (true, None),
+                }
+            }
+        }
+        if !rest.is_empty() {
+            if let Err(error) = self.file.write_all_at(rest, end.len) {
+                if rest.len() < bytes.len() {
+                    // The start of the record is already in the map. Move back, so that a retry writes the
+                    // whole record again. Drop the window too, because the record may begin before it.
+                    end.len -= (bytes.len() - rest.len()) as u64;
+                    end.window = None;
+                }
+                return Err(error);
+            }
+            end.len += rest.len() as u64;
+            end.room_end = end.room_end.max(end.len);
         }
         Ok(())
     }
