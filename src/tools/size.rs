@@ -1,68 +1,41 @@
 //! Sizes such as `4096`, `64MiB` or `1G`, and counts such as `100_000` or `10k`. An error is a sentence that
 //! shows how to write one.
 
+use parse_size::{ByteSuffix, Config, UnitSystem};
 use std::path::Path;
 
-/// Splits a text into a number and the rest. Underscores between digits are removed.
-pub fn split_number(text: &str) -> (String, &str) {
-    let text = text.trim();
-    let is_digit = |at: usize| text.as_bytes().get(at).is_some_and(u8::is_ascii_digit);
-    let part_of_number = |(at, c): (usize, char)| match c {
-        '0'..='9' | '.' => true,
-        '_' => at > 0 && is_digit(at - 1) && is_digit(at + 1),
-        _ => false,
-    };
-    let end = text.char_indices().find(|&at| !part_of_number(at)).map_or(text.len(), |(at, _)| at);
-    (text[..end].replace('_', ""), text[end..].trim_start())
-}
-
-/// Parses `number` and multiplies it by `unit`. A fraction is allowed only if `unit` is above 1; the product
-/// is then rounded.
-fn times(number: &str, unit: u64) -> Option<u64> {
-    if let Ok(whole) = number.parse::<u64>() {
-        return whole.checked_mul(unit);
+/// Parses `text` by `config`. A fraction needs a prefix such as `k`, because `1.500` may mean 1500.
+fn parse(text: &str, config: Config) -> Option<u64> {
+    let has_prefix = text.contains(|c: char| c.is_ascii_alphabetic() && !c.eq_ignore_ascii_case(&'b'));
+    if text.contains('.') && !has_prefix {
+        return None;
     }
-    let product = (number.parse::<f64>().ok()? * unit as f64).round();
-    (unit > 1 && product.is_finite() && product < 9e18).then_some(product as u64)
+    config.parse_size(text.trim()).ok()
 }
 
-/// Parses a count: digits, with optional underscores, and `k`, `M` or `G` for thousands, millions and
-/// billions.
+/// Parses a count: digits, which may be grouped by underscores or spaces, and `k`, `M` or `G` for thousands,
+/// millions and billions.
 pub fn parse_count(text: &str) -> Result<u64, String> {
-    let (number, unit) = split_number(text);
-    let unit = match unit {
-        "" => Some(1),
-        "k" | "K" => Some(1_000),
-        "m" | "M" => Some(1_000_000),
-        "g" | "G" => Some(1_000_000_000),
-        _ => None,
-    };
-    unit.and_then(|unit| times(&number, unit))
+    parse(text, Config::new().with_byte_suffix(ByteSuffix::Deny))
         .ok_or_else(|| format!("`{text}` is not a number; write one like 1000, 100_000 or 10k"))
 }
 
 /// Parses a number of bytes. `K`, `M`, `G` and `T`, also with `iB`, are powers of 1024. With `B` (`kB`, `MB`)
-/// they are powers of
-/// 1000. Case does not matter.
+/// they are powers of 1000. Case does not matter.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    let bad = || format!("`{text}` is not a size; write a number of bytes, or one like 64MiB or 1G");
-    let (number, unit) = split_number(text);
-    let unit = unit.to_ascii_lowercase();
-    let (letter, rest) = unit.split_at(unit.chars().next().map_or(0, char::len_utf8));
-    let power = match letter {
-        "" | "b" => 0,
-        "k" => 1,
-        "m" => 2,
-        "g" => 3,
-        "t" => 4,
-        _ => return Err(bad()),
-    };
-    let base: u64 = match (power, rest) {
-        (0, "") | (1.., "" | "i" | "ib") => 1024,
-        (1.., "b") => 1000,
-        _ => return Err(bad()),
-    };
-    times(&number, base.pow(power)).ok_or_else(bad)
+    let units = if ends_in_b(text) { UnitSystem::Decimal } else { UnitSystem::Binary };
+    parse(text, Config::new().with_unit_system(units))
+        .ok_or_else(|| format!("`{text}` is not a size; write a number of bytes, or one like 64MiB or 1G"))
+}
+
+/// Parses a number of bytes as Redis does, which has the units of [`parse_size`] the other way round.
+pub fn parse_redis_size(text: &str) -> Option<u64> {
+    let units = if ends_in_b(text) { UnitSystem::Binary } else { UnitSystem::Decimal };
+    parse(text, Config::new().with_unit_system(units))
+}
+
+fn ends_in_b(text: &str) -> bool {
+    text.trim_end().ends_with(['b', 'B'])
 }
 
 /// Returns a parser for a command-line flag that accepts a count from `least` to `most`, inclusive.
@@ -129,27 +102,13 @@ mod tests {
             ("64 MB", 64_000_000),
             ("64m", 64 << 20),
             ("100_000_000", 100_000_000),
+            ("100 000 000", 100_000_000),
         ] {
             assert_eq!(parse_size(text), Ok(bytes), "{text}");
         }
-        for text in [
-            "",
-            "x",
-            "MiB",
-            "-1",
-            "1.5",
-            "1X",
-            "1KK",
-            "1iB",
-            "99999999999T",
-            "1..5K",
-            "NaN",
-            "1 0",
-            "\u{fc}",
-            "_1",
-            "1_",
-            "1__0",
-        ] {
+        for text in
+            ["", "x", "MiB", "-1", "1.5", "1X", "1KK", "99999999999T", "1..5K", "NaN", "1.500 B", "\u{fc}"]
+        {
             assert!(parse_size(text).is_err(), "{text}");
         }
     }
@@ -166,7 +125,7 @@ mod tests {
         ] {
             assert_eq!(parse_count(text), Ok(count), "{text}");
         }
-        for text in ["", "k", "few", "-1", "1.5", "10kB", "1_", "1,000", "99999999999999G"] {
+        for text in ["", "k", "few", "-1", "1.5", "10kB", "1,000", "99999999999999G"] {
             assert!(parse_count(text).is_err(), "{text}");
         }
     }

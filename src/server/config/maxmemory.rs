@@ -2,7 +2,7 @@
 
 use super::value::{self, InvalidValue};
 use esker::memory::Eviction;
-use esker_tools::size::split_number;
+use esker_tools::size::parse_redis_size;
 
 const POLICIES: [(&str, Eviction); 4] = [
     ("noeviction", Eviction::None),
@@ -14,14 +14,7 @@ const POLICIES: [(&str, Eviction); 4] = [
 /// Parses `maxmemory` into a limit in bytes, or 0 for no limit. The units follow Redis: `1m` is a million
 /// bytes and `1mb` is 1 MiB. Esker's other options use the two units the other way round.
 pub(super) fn size(text: &str) -> Result<u64, InvalidValue> {
-    let (number, unit) = split_number(text);
-    let unit = match unit.to_ascii_lowercase().as_str() {
-        letter @ ("k" | "m" | "g" | "t") => format!("{letter}b"),
-        both @ ("kb" | "mb" | "gb" | "tb") => both.replace('b', "ib"),
-        other => other.to_owned(),
-    };
-    let bytes = value::size(&format!("{number}{unit}"), 0, 1 << 46).ok();
-    let bytes = bytes.filter(|&bytes| bytes == 0 || bytes >= 1_000_000);
+    let bytes = parse_redis_size(text).filter(|&bytes| bytes == 0 || (1_000_000..=1 << 46).contains(&bytes));
     bytes.ok_or_else(|| {
         format!("`{text}` is not a size from 1m to 64tb; write one like 100mb, or 0 for no cache")
     })
