@@ -1,10 +1,12 @@
-//! [`MappedLog`]: a log file whose records are copied into a memory map of the file's end.
+//! [`MappedLog`]: a log file whose end is mapped, so that writers can put their records straight into it.
 //!
 //! For a record of a hundred bytes, the write system call takes longer than all the rest of a put. So the log
-//! extends the file with zeros, maps them, and copies records into the map. The mapped pages are in the page
-//! cache, so a record survives a process crash just as if a system call had written it. The log still uses
-//! system calls for long records, and for all records while it is synced often. The kernel tracks dirty
-//! mapped memory in large units, so a sync after a few mapped bytes would write much more than those bytes.
+//! extends the file with zeros, maps them, and [leases](ReadyPages) them to the writers. The mapped pages are
+//! in the page cache, so a record survives a process crash just as if a system call had written it.
+//!
+//! Every other record is appended by one system call. A log that is synced often offers no lease: the kernel
+//! tracks dirty mapped memory in large units, so a sync after a few mapped bytes would write much more than
+//! those bytes.
 //!
 //! ```text
 //!   file  ├───────────── records ─────────────┤00000000000000┤
@@ -13,7 +15,7 @@
 //! ```
 //!
 //! Making pages ready takes far longer than filling them. So one thread [prepares](WritableFile::prepare) the
-//! next pages while others append to those that are ready, or [fill](ReadyPages) them.
+//! next pages while others fill those that are ready.
 //!
 //! This file uses `unsafe`. Why it is sound: the engine has just created the file, and the store's directory
 //! is locked. Nobody else maps the file. Only its writer reads a record through the map: others use pread.
@@ -84,8 +86,8 @@ struct AppendState {
     window: Option<MapWindow>,
     /// Whether the map is disabled, so that system calls write all further records.
     is_plain: bool,
-    /// Whether the last record was meant for the map.
-    uses_map: bool,
+    /// Whether a lease has begun since the last append. Only then are further pages prepared.
+    is_leased: bool,
     /// How much is mapped at once, a multiple of [`STEP`].
     mapped: usize,
 }
@@ -138,7 +140,7 @@ impl MappedLog {
     /// Like [`new`](Self::new), with `mapped` bytes in a window.
     fn with_window(file: File, mapped: usize, is_plain: bool) -> MappedLog {
         let end =
-            AppendState { len: 0, room_end: 0, synced: 0, window: None, is_plain, uses_map: false, mapped };
+            AppendState { len: 0, room_end: 0, synced: 0, window: None, is_plain, is_leased: false, mapped };
         MappedLog {
             file,
             beyond: Mutex::default(),
@@ -154,11 +156,11 @@ impl MappedLog {
         let Some(beyond) = std_try_lock(&self.beyond) else { return false };
         let Some(map) = &*beyond else { return false };
         let end = std_lock(&self.end);
-        let Some(step) = end.next_step().filter(|_| end.uses_map && end.ready_bytes() < wanted) else {
+        let Some(step) = end.next_step().filter(|_| end.is_leased && end.ready_bytes() < wanted) else {
             return false;
         };
         drop(end);
-        // After a failure, the append that needs the pages tries again.
+        // After a failure, the lease that needs the pages tries again.
         let is_done = step.run(&self.file, map).is_ok();
         if is_done {
             let mut end = std_lock(&self.end);
@@ -166,18 +168,6 @@ impl MappedLog {
             self.leased_end.store(end.ready_end(), Ordering::Release);
         }
         is_done
-    }
-
-    /// Appends `bytes` if they are meant for the map, and its ready part has room for them.
-    #[inline]
-    fn append_if_ready(&self, bytes: &[u8]) -> bool {
-        let end = &mut *std_lock(&self.end);
-        end.uses_map = bytes.len() < LONG_RECORD && end.is_seldom_synced();
-        let is_ready = end.uses_map && end.ready_bytes() >= bytes.len();
-        if is_ready {
-            end.lay(bytes);
-        }
-        is_ready
     }
 }
 
@@ -198,20 +188,6 @@ impl AppendState {
     #[inline]
     fn ready_end(&self) -> u64 {
         self.window.as_ref().map_or(0, |window| window.start + window.ready as u64)
-    }
-
-    /// Copies as much of `bytes` as fits into the ready part of the map. Returns the number of bytes copied.
-    #[inline]
-    fn lay(&mut self, bytes: &[u8]) -> usize {
-        let n = bytes.len().min(self.ready_bytes());
-        if let Some(window) = self.window.as_mut().filter(|_| n > 0) {
-            let at = (self.len - window.start) as usize;
-            // SAFETY: these `n` bytes lie in the ready part of the map, which outside of a lease only the
-            // holder of this state touches.
-            unsafe { window.base.get_mut().add(at).copy_from_nonoverlapping(bytes.as_ptr(), n) };
-            self.len += n as u64;
-        }
-        n
     }
 
     /// Prepares the next [`STEP`] bytes of the window. Maps the next window first if this one is full.
@@ -256,9 +232,17 @@ impl AppendState {
 
 impl ReadyPages for MappedLog {
     fn lease(&self) -> bool {
+        let map = &mut *std_lock(&self.beyond);
         let end = &mut *std_lock(&self.end);
-        let is_wanted = end.uses_map && end.is_seldom_synced();
-        let Some(window) = end.window.as_mut().filter(|_| is_wanted) else { return false };
+        if end.is_plain || !end.is_seldom_synced() {
+            return false;
+        }
+        if end.ready_bytes() < LONG_RECORD && end.make_ready(&self.file, map).is_err() {
+            end.is_plain = true;
+            end.window = None;
+        }
+        let Some(window) = &mut end.window else { return false };
+        end.is_leased = true;
         self.origin.store(window.base.get_mut().wrapping_sub(window.start as usize), Ordering::Release);
         self.leased_end.store(end.ready_end(), Ordering::Release);
         true
@@ -297,34 +281,12 @@ impl ReadyPages for MappedLog {
 
 impl WritableFile for MappedLog {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        if self.append_if_ready(bytes) {
-            return Ok(());
-        }
-        let map = &mut *std_lock(&self.beyond);
+        let _beyond = std_lock(&self.beyond);
         let end = &mut *std_lock(&self.end);
-        let mut rest = bytes;
-        if end.uses_map {
-            rest = &rest[end.lay(rest)..];
-            while !rest.is_empty() && !end.is_plain {
-                match end.make_ready(&self.file, map) {
-                    Ok(()) => rest = &rest[end.lay(rest)..],
-                    Err(_) => (end.is_plain, end.window) = (true, None),
-                }
-            }
-        }
-        if !rest.is_empty() {
-            if let Err(error) = self.file.write_all_at(rest, end.len) {
-                if rest.len() < bytes.len() {
-                    // The start of the record is already in the map. Move back, so that a retry writes the
-                    // whole record again. Drop the window too, because the record may begin before it.
-                    end.len -= (bytes.len() - rest.len()) as u64;
-                    end.window = None;
-                }
-                return Err(error);
-            }
-            end.len += rest.len() as u64;
-            end.room_end = end.room_end.max(end.len);
-        }
+        end.is_leased = false;
+        self.file.write_all_at(bytes, end.len)?;
+        end.len += bytes.len() as u64;
+        end.room_end = end.room_end.max(end.len);
         Ok(())
     }
 
@@ -399,6 +361,7 @@ mod tests {
             let longest = [40, 300, 5000, 100_000][random.below(40).saturating_sub(36) as usize];
             let bytes: Vec<u8> = (0..random.below(longest)).map(|i| (step + i) as u8 | 1).collect();
             log.append(&bytes).unwrap();
+            log.lease();
             expected.extend_from_slice(&bytes);
             if step % 250 == 100 {
                 let len = expected.len() as u64;
@@ -424,10 +387,12 @@ mod tests {
         let (_dir, path, log) = log();
         for round in 1..=300u64 {
             log.append(&[1; 1000]).unwrap();
+            assert!(!log.lease());
             log.sync().unwrap();
             assert_eq!(fs::metadata(&path).unwrap().len(), round * 1000, "room was made");
         }
         (0..100).for_each(|_| log.append(&[1; 1000]).unwrap());
+        assert!(log.lease());
         let len = fs::metadata(&path).unwrap().len();
         assert!(len > 400_000, "no room was made for a log that is synced no more: {len}");
         let content = fs::read(&path).unwrap();
@@ -445,6 +410,7 @@ mod tests {
         let records = 2 * SELDOM as usize / 6;
         for _ in 0..records {
             log.append(b"record").unwrap();
+            assert!(!log.lease());
         }
         assert!(fs::read(&path).unwrap() == b"record".repeat(records));
     }
@@ -465,7 +431,10 @@ mod tests {
         let expected = records.concat();
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| {
-                records.iter().for_each(|record| log.append(record).unwrap());
+                for record in &records {
+                    log.append(record).unwrap();
+                    log.lease();
+                }
                 log.take_back(expected.len() as u64).unwrap();
             });
             while !writer.is_finished() {

@@ -6,22 +6,22 @@
 //! operating system has it and all records before it. A kill may leave a hole, but only unacknowledged
 //! records follow that.
 //!
-//! A record that is long, or does not fit, goes [through the buffer](super::write_through). So do later ones,
-//! until the next lease.
+//! A record that is long, packed or does not fit goes [through the buffer](super::write_through), and ends
+//! the lease. The next write of a short record begins another.
 //!
 //! One rule keeps the two ways apart: whoever uses the segment's file or its length first ends the lease.
 //! That waits for the places which are not filled yet, and brings the length of the segment up to date.
 
 use super::committer::Committer;
 use super::log::{LeaseEnd, LogBuffer, LogWriter, Place};
-use crate::fs::STRETCH;
+use crate::fs::{LONG_RECORD, STRETCH};
 use crate::lock_order::{Guard, Ranked, rank};
 use crate::sync::{Ordering, lock};
 use crate::wal::Lsn;
 use std::ops::Range;
 
 /// The writer that passes a multiple of this many bytes prepares the next pages of the segment, if few are
-/// left. If it has written the buffer, it also begins a lease.
+/// left.
 const PREPARE_EVERY: u64 = if cfg!(loom) { 1 } else { 4 << 10 };
 
 /// Whether the writer of these bytes has that duty.
@@ -52,7 +52,8 @@ impl Committer {
     /// Whether a lease should follow the write of the buffer that began at `before`, and the file offers one.
     #[inline]
     pub(super) fn is_lease_due(&self, writer: &LogWriter, before: Lsn) -> bool {
-        must_prepare(&(before..self.log.written.load(Ordering::Relaxed)))
+        let bytes = self.log.written.load(Ordering::Relaxed) - before;
+        (1..LONG_RECORD as u64).contains(&bytes)
             && writer.segment.ready_pages().is_some_and(|pages| pages.lease())
     }
 

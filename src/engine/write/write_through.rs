@@ -60,7 +60,7 @@ impl Committer {
             if until == Until::Visible {
                 append(buffer);
             } else {
-                logged.to_prepare = self.write_through(buffer, append)?;
+                logged.to_prepare = self.write_through(buffer, append, packed.is_some())?;
             }
         }
         buffer.note_commit(logged.start, first_seqno + u64::from(ops.count()) - 1);
@@ -74,6 +74,7 @@ impl Committer {
         &self,
         buffer: &mut LogBuffer,
         append: impl FnOnce(&mut LogBuffer),
+        is_packed: bool,
     ) -> Result<Option<Arc<Segment>>, NotLogged<'_>> {
         let writer = self.log.writer.as_ref().filter(|_| buffer.closed.is_empty());
         let mut writer = writer.ok_or(NotLogged::NoFile)?.try_lock().ok_or(NotLogged::WriterBusy)?;
@@ -91,7 +92,8 @@ impl Committer {
         self.count_written(buffer.records.len());
         clear_for_reuse(&mut buffer.records);
         self.log.written.store(buffer.appended, Ordering::Release);
-        if self.is_lease_due(&writer, before) {
+        // The next record is probably packed too, and would only overwrite the zeros of a lease.
+        if !is_packed && self.is_lease_due(&writer, before) {
             self.begin_lease(&mut writer, buffer);
         }
         Ok(must_prepare(&(before..buffer.appended)).then(|| writer.segment.clone()))
