@@ -1,21 +1,18 @@
 //! Keeps a FIFO limit that dropping whole tables cannot keep, by [trims](Trim).
 //!
 //! A trim only estimates the sizes of entries, because they are compressed together. So if it could leave too
-//! little, it is tried first: its tables are written, measured and discarded. If too little would stay, the
-//! next trial takes half as much.
+//! little, it is [measured](Trim::measure) first, and halved until enough would stay.
 //!
-//! A copy may also be much smaller than its table because of a new format or compression. So a table that is
-//! going to be copied gets the chance to shrink before older entries go for it.
-//!
-//! So do the values in the value tables of an earlier strategy. If the disk has no room to copy them, they
-//! are only [measured](Trim::measure).
+//! A copy may be much smaller than its table, because of a new format or compression. So a table that is
+//! going to be trimmed is copied before older ones are dropped for it. The values in the value tables of an
+//! earlier strategy may shrink too. If the disk has no room to copy them, they count as they are measured.
 
 use super::new_tables::{discard, job_context, replace_tables};
 use super::run::{serve_others, tell_compacted};
 use super::told_job::ToldJob;
 use crate::compaction::picker::by_age;
 use crate::compaction::picker::fifo::{counted_bytes, min_bytes};
-use crate::compaction::{JobContext, Measured, Pick, Reason, Report, Trim};
+use crate::compaction::{JobContext, Pick, Reason, Report, Trim};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::job::JobKind;
@@ -74,7 +71,18 @@ pub(super) fn shrink_before(core: &Core, keyspace: &KeyspaceState, pick: &Pick) 
         return Ok(());
     }
     let Some(table) = oldest_beside(&keyspace.version(), pick) else { return Ok(()) };
-    with_trimmer(core, keyspace, |trimmer| trimmer.shrink(vec![table])).map(drop)
+    // A full disk cannot wait for a copy.
+    let spare = core.space().map_or(u64::MAX, |space| space.spare);
+    if core.store.health.full_disk.is_full() || table.meta.size > spare {
+        return Ok(());
+    }
+    let copy = |trimmer: &mut Trimmer<'_>| {
+        if trimmer.context.would_write_alike(&table) {
+            return Ok(());
+        }
+        trimmer.apply(Trim::default(), vec![table])
+    };
+    with_trimmer(core, keyspace, copy).map(drop)
 }
 
 fn oldest_beside(version: &Version, pick: &Pick) -> Option<AddedFile> {
@@ -139,7 +147,8 @@ impl Trimmer<'_> {
         self.keyspace.final_sizes.get(&table.meta, &self.context.options).unwrap_or(0)
     }
 
-    /// Tries ever smaller trims until one leaves enough, or until the oldest entry alone is too much.
+    /// Tries ever smaller trims until one leaves enough, or until the oldest entry alone is too much. Then a
+    /// whole copy may still be smaller.
     fn run(&mut self) -> Result<()> {
         let final_size = self.final_size;
         if final_size <= self.max_bytes {
@@ -147,8 +156,7 @@ impl Trimmer<'_> {
         }
         let too_much = final_size - (self.max_bytes - self.max_bytes / HEADROOM);
         // A trim counts the bytes that entries have now.
-        let all = (u128::from(too_much) * u128::from(self.size) / u128::from(final_size)) as u64;
-        let mut bytes = all;
+        let mut bytes = (u128::from(too_much) * u128::from(self.size) / u128::from(final_size)) as u64;
         loop {
             let trim = Trim::find(&self.context, &self.keyspace.version(), bytes)?;
             let tables = trim.tables(&self.keyspace.version());
@@ -156,37 +164,10 @@ impl Trimmer<'_> {
                 return self.apply(trim, tables);
             };
             if entries <= 1 || bytes <= 1 {
-                return self.copy(tables);
-            }
-            if bytes == all {
-                self.shrink(tables)?;
-            }
-            if self.has_changed {
-                return Ok(());
+                return self.apply(Trim::default(), tables);
             }
             bytes /= 2;
         }
-    }
-
-    /// Copies those of the tables that would get another format or compression. A full disk cannot wait for
-    /// that.
-    fn shrink(&mut self, mut tables: Vec<AddedFile>) -> Result<()> {
-        if self.core.store.health.full_disk.is_full() {
-            return Ok(());
-        }
-        let spare = self.core.space().map_or(u64::MAX, |space| space.spare);
-        tables.retain(|table| table.meta.size <= spare && !self.context.would_write_alike(table));
-        self.copy(tables)
-    }
-
-    /// Replaces each table by a whole copy, if that is smaller.
-    fn copy(&mut self, tables: Vec<AddedFile>) -> Result<()> {
-        for table in tables {
-            self.replace(&mut Trim::default(), &table)?;
-            drop(table);
-            self.core.remove_obsolete();
-        }
-        Ok(())
     }
 
     /// If a trim would leave too little, returns how many entries it would remove.
@@ -203,25 +184,17 @@ impl Trimmer<'_> {
                 left += self.final_size_of(table);
                 continue;
             }
-            let measured = self.trial(&mut trim, table)?;
+            let measured = trim.measure(&self.context, table)?;
             left += measured.bytes;
             removed += measured.removed;
         }
         Ok((left < least).then_some(removed))
     }
 
-    fn trial(&self, trim: &mut Trim, table: &AddedFile) -> Result<Measured> {
-        if !table.meta.pointers.is_empty() {
-            return trim.measure(&self.context, table);
-        }
-        let trimmed = trim.apply(&self.context, table)?;
-        discard(self.core, trimmed.added.iter());
-        Ok(Measured { bytes: size_of_all(&trimmed.added), removed: trimmed.removed })
-    }
-
     fn apply(&mut self, mut trim: Trim, tables: Vec<AddedFile>) -> Result<()> {
+        let is_copy = trim.is_empty();
         for table in tables {
-            if trim.reaches(&table.meta) {
+            if is_copy || trim.reaches(&table.meta) {
                 self.replace(&mut trim, &table)?;
             }
             drop(table);

@@ -63,7 +63,7 @@ pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, Region, p
 pub use rate::RateLimit;
 pub(crate) use spill::{Spill, merge_spills};
 pub(crate) use split::{Cuts, Splitter};
-pub(crate) use trim::{Measured, Trim};
+pub(crate) use trim::Trim;
 
 use crate::Result;
 use crate::fs::Env;

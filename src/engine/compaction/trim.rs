@@ -126,6 +126,11 @@ impl Trim {
         tables
     }
 
+    /// Whether no entry goes.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.seqno == 0 && self.tied_bytes <= 0.0
+    }
+
     /// Whether the table may still lose an entry.
     pub(crate) fn reaches(&self, table: &FileMeta) -> bool {
         table.min_seqno < self.seqno || self.tied_bytes > 0.0
@@ -166,6 +171,9 @@ impl Trim {
     /// Returns the least size that the entries which stay will have, before or after their values leave the
     /// value tables. Reads all of these values, and writes nothing to the disk.
     pub(crate) fn measure(&mut self, context: &JobContext<'_>, table: &AddedFile) -> Result<Measured> {
+        if table.meta.pointers.is_empty() {
+            return self.measure_with(context, table, |_, _, _| Ok(Slice::default()));
+        }
         let version = context.set.version(context.keyspace)?;
         let values = ValueTables::only(&table.meta.pointers.tables().collect(), &version, context.tables);
         let options = ReadOptions::default().with_fill_cache(false);
@@ -179,8 +187,8 @@ impl Trim {
         Ok(Measured { bytes: after.bytes.min(before.bytes + apart), ..after })
     }
 
-    /// Measures a copy in which `value_of` replaces each pointer. It lacks deletes and older versions, which
-    /// a rewrite may drop.
+    /// Measures a copy in which `value_of` replaces each pointer. A table with pointers is yet to be
+    /// compacted, so its copy lacks the deletes and older versions, which may go then.
     fn measure_with(
         &mut self,
         context: &JobContext<'_>,
@@ -188,19 +196,32 @@ impl Trim {
         mut value_of: impl FnMut(&[u8], SeqNo, ValuePlace) -> Result<Slice>,
     ) -> Result<Measured> {
         let failed = |error| Error::table(&context.tables.path(meta.number), error);
-        let format = context.registry.by_name(context.options.format.at(*level))?;
+        let mut format = context.registry.by_name(context.options.format.at(*level))?;
+        let may_have_all_kinds = context.record.merge_operator.is_some() || meta.half_expired_at.is_some();
+        if may_have_all_kinds && !format.capabilities().all_kinds {
+            format = context.registry.by_name("block")?;
+        }
         let mut writer =
             format.writer(Box::new(std::io::sink()), &context.write_options(*level)).map_err(failed)?;
         let scale = self.scales.get(&meta.number).copied().unwrap_or(1.0);
         let mut removed = 0;
+        let stays_as_it_is = meta.pointers.is_empty();
+        let mut tombstone_bytes = 0;
         for tombstone in tombstones(context, meta)?.iter() {
-            removed += u64::from(self.takes(Item::tombstone(&tombstone), scale));
+            if self.takes(Item::tombstone(&tombstone), scale) {
+                removed += 1;
+            } else if stays_as_it_is {
+                tombstone_bytes += (tombstone.start.len() + tombstone.end.len()) as u64;
+            }
         }
         let mut last_key = None;
         each_entry(context, meta, |key, trailer, stored| {
             if self.takes(Item::entry(key, trailer, stored), scale) {
                 removed += 1;
                 return Ok(());
+            }
+            if stays_as_it_is {
+                return writer.add(key, trailer, stored).map_err(failed);
             }
             let previous = last_key.replace(key.to_vec());
             if previous.as_deref() == Some(key) || is_delete(trailer) {
@@ -213,7 +234,7 @@ impl Trim {
         })?;
         let summary = writer.finish(Vec::new()).map_err(failed)?;
         let bytes = if summary.properties.is_empty() { 0 } else { summary.file_size };
-        Ok(Measured { bytes, removed })
+        Ok(Measured { bytes: bytes + tombstone_bytes, removed })
     }
 }
 
@@ -222,11 +243,12 @@ fn oldest_seqnos(version: &Version, bytes: u64) -> RangeInclusive<SeqNo> {
     let mut tables: Vec<&Arc<FileMeta>> = version.tables().collect();
     sort_by_key(&mut tables, |table| table.max_seqno);
     let first = tables.iter().map(|table| table.min_seqno).min().unwrap_or(0);
-    let (mut sum, mut last) = (0, first);
+    let mut bytes_so_far = 0;
+    let mut last = first;
     for table in tables {
-        sum += table.size_with_values();
+        bytes_so_far += table.size_with_values();
         last = table.max_seqno;
-        if sum >= bytes {
+        if bytes_so_far >= bytes {
             break;
         }
     }

@@ -57,15 +57,19 @@ impl World {
         );
         self.trouble = None;
         self.lacked_room |= result.is_err() && matches!(trouble, Some(Trouble::Room(_) | Trouble::Tight(..)));
-        if self.has_failed() {
-            self.open
-                .iter_mut()
-                .flatten()
-                .for_each(|open| open.liberties.was_interrupted = open.liberties.evicts);
-        }
+        self.note_interruptions();
         self.env.clear_faults();
         self.env.set_capacity(None);
         result
+    }
+
+    /// After a failure, a FIFO limit may have done only a part of its work.
+    pub(super) fn note_interruptions(&mut self) {
+        if self.has_failed() {
+            for open in self.open.iter_mut().flatten() {
+                open.liberties.was_interrupted = open.liberties.evicts;
+            }
+        }
     }
 
     /// Plans the current trouble in the environment.

@@ -41,6 +41,7 @@ impl World {
             self.move_clock(RETRY_SECONDS);
             tolerate(self.settle())?;
         }
+        self.note_interruptions();
         self.env.clear_faults();
         ok(format_args!("after {lack:?}"), self.resume().map_err(|halt| halt.what))?;
         self.forget_commits_in_doubt();
