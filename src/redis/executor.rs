@@ -99,7 +99,7 @@ impl<H: Host> Executor<H> {
         let (completion, has_failed) = match result {
             Ok(again @ (Completion::Pending(_) | Completion::RunAgain | Completion::Blocked)) => {
                 session.effects = Default::default();
-                session.is_reading = command.is_some_and(Command::may_read);
+                session.is_reading = command.is_some_and(|command| command.may_read());
                 return (again, false);
             }
             Ok(completion) => (completion, false),

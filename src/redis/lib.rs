@@ -24,7 +24,7 @@ pub use commands::{COMMANDS, check_flush, flush};
 pub use error_reply::ErrorReply;
 pub use execution::{
     Batch, Collector, Command, CommandContext, CommandResult, Completion, Event, Flag, Host, KeySpec,
-    Lookups, Options, PipelineWrites, Redis, Resume, Role, Session, Table,
+    Lookups, Options, PipelineWrites, Redis, Resume, Role, Row, Session, Table,
 };
 pub use executor::Executor;
 pub use plain::PlainKeyspace;

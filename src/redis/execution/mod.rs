@@ -25,7 +25,7 @@ pub(crate) use access::{Database, Transfer};
 pub(crate) use command::{ABORTED, AbortReason, Outcome, Queue};
 pub use command::{
     Command, CommandContext, CommandResult, Completion, Event, Flag, Host, KeySpec, Lookups, PipelineWrites,
-    Redis, Resume, Role, Session, Table,
+    Redis, Resume, Role, Row, Session, Table,
 };
 pub use job::Batch;
 pub(crate) use job::{Job, Run};

@@ -7,7 +7,7 @@ use crate::keyspaces::{Choice, Kind, Levels, NodeRequests};
 use crate::node::View;
 use crate::server::Server;
 use esker_redis::keyspace::{KeyAccess, Keyspace};
-use esker_redis::{Command, ErrorReply, Flag, Host, Role};
+use esker_redis::{ErrorReply, Flag, Host, Role, Row};
 use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -215,7 +215,7 @@ impl Host for Caller {
         }
     }
 
-    fn check_rights(&self, command: &Command, database: usize) -> Result<(), ErrorReply> {
+    fn check_rights(&self, command: &Row, database: usize) -> Result<(), ErrorReply> {
         let Some(user) = &self.user else {
             return if command.has(Flag::NoAuth) {
                 Ok(())

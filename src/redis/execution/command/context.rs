@@ -1,17 +1,23 @@
-//! [`CommandContext`]: what a command gets, and how it waits.
+//! [`Command`] and [`CommandContext`]: a command, what it gets, and how it waits.
+//!
+//! [`Redis`] is declared here too, because a command gets it, and it has the table of commands.
 
 use super::host::Host;
 use super::outcome::Outcome;
-use super::redis::Redis;
-use super::row::{Command, Flag, HELP};
+use super::row::{Flag, HELP, Row};
 use super::session::{Resume, Session};
+use super::table::ByName;
 use super::writes::PipelineWrites;
 use crate::args::Args;
 use crate::error_reply::ErrorReply;
-use crate::execution::storage::{Storage, Workspace};
-use crate::keyspace::{KeyAccess, Keyspace, Later, Outbox, Sent};
+use crate::execution::storage::{Collections, Options, Storage, Workspace};
+use crate::execution::waits::{Reservations, Waiters};
+use crate::keyspace::{KeyAccess, Keyspace, Later, Outbox, ScanPositions, Sent, ThreadQuota};
 use crate::reply::Reply;
+use crate::scripts::Scripts;
+use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// How far a command got.
 pub enum Completion {
@@ -32,6 +38,46 @@ pub enum Completion {
 
 /// What a command returns. After an error, what it has added to the reply is removed.
 pub type CommandResult = Result<Completion, ErrorReply>;
+
+/// A command: its description, and the function that runs it.
+#[derive(Debug)]
+pub struct Command {
+    pub(super) row: Row,
+    pub(crate) run: fn(&mut CommandContext<'_>, Args<'_>) -> CommandResult,
+    pub(super) is_alone: fn(Args<'_>, &Session) -> bool,
+}
+
+impl Deref for Command {
+    type Target = Row;
+
+    fn deref(&self) -> &Row {
+        &self.row
+    }
+}
+
+/// The commands that clients can call.
+pub type Table = ByName<Command>;
+
+/// What all connections share.
+#[derive(Debug)]
+pub struct Redis {
+    /// The commands.
+    pub table: Table,
+    /// Their limits.
+    pub options: Options,
+    /// Whether commands record their changes as [events](crate::Event).
+    pub records_changes: AtomicBool,
+    /// The threads for writes to local keyspaces that are large, or [would
+    /// stall](crate::Executor::would_stall).
+    pub local_writes: ThreadQuota,
+    /// The threads for jobs that may wait for pages on other nodes.
+    pub(crate) remote_jobs: ThreadQuota,
+    pub(crate) collections: Collections,
+    pub(crate) scripts: Scripts,
+    pub(crate) reservations: Arc<Reservations>,
+    pub(crate) waiters: Arc<Waiters>,
+    pub(crate) scan_positions: Arc<ScanPositions>,
+}
 
 /// The environment in which a command runs.
 pub struct CommandContext<'a> {
@@ -71,7 +117,7 @@ impl<'a> CommandContext<'a> {
 
     /// Returns the subcommand in capitals. `HELP` is answered here and returns `None`.
     pub fn subcommand(&mut self, args: Args<'_>) -> Result<Option<&'static str>, ErrorReply> {
-        let Command { name, subcommands, .. } = self.command;
+        let Row { name, subcommands, .. } = &self.command.row;
         let found = self.command.subcommand(args)?;
         if found != Some(HELP.0) {
             return Ok(found);
@@ -152,7 +198,7 @@ impl<'a> CommandContext<'a> {
 
     /// Tells the host which keys a command is about to read, if the client tracks its reads.
     #[inline]
-    pub(crate) fn will_read(&self, command: &Command, args: Args<'_>) {
+    pub(crate) fn will_read(&self, command: &Row, args: Args<'_>) {
         if self.session.is_tracking && command.access == KeyAccess::Read && !command.has(Flag::Eval) {
             command.keys_of(args).for_each(|key| self.host.will_read(self.session.database, key));
         }

@@ -1,6 +1,6 @@
 //! [`Host`]: what a connection gets from the program that runs it.
 
-use super::row::Command;
+use super::row::Row;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::Keyspace;
 use std::any::Any;
@@ -16,7 +16,7 @@ pub trait Host: Any + Send {
     fn fork(&self) -> Box<dyn Host>;
 
     /// Checks that the user may run a command on a database.
-    fn check_rights(&self, _command: &Command, _database: usize) -> Result<(), ErrorReply> {
+    fn check_rights(&self, _command: &Row, _database: usize) -> Result<(), ErrorReply> {
         Ok(())
     }
 

@@ -4,15 +4,14 @@
 //! |---|---|
 //! | `event`, `outcome` | what a command tells other clients; all that it leaves behind |
 //! | `writes` | the blind writes of a pipeline |
-//! | `row`, `table` | a row of the table of commands; finding a row by name |
-//! | `redis`, `host` | what all connections share; what the program around supplies to each |
+//! | `row`, `table` | the description of a command; finding a command by name |
+//! | `host` | what the program around supplies to each connection |
 //! | `session`, `multi` | the state of a connection; its queue and watches |
-//! | `context` | all of that, for one command |
-//!
-//! The types of the last four lines name each other: a row has a function that takes a context, which leads
-//! to the table.
+//! | `context` | a command, all that it gets, and what all connections share |
+//! | `definition`, `redis` | making a command; making and asking what is shared |
 
 mod context;
+mod definition;
 mod event;
 mod host;
 mod multi;
@@ -23,16 +22,14 @@ mod session;
 mod table;
 mod writes;
 
-pub use context::{CommandContext, CommandResult, Completion};
+pub use context::{Command, CommandContext, CommandResult, Completion, Redis, Table};
 pub use event::Event;
 pub use host::Host;
 pub(crate) use multi::{ABORTED, AbortReason, Queue, Queued};
 pub use outcome::Lookups;
 pub(crate) use outcome::{Effects, Outcome};
-pub use redis::Redis;
 pub(crate) use row::key_count;
-pub use row::{Command, Flag, KeySpec, Role};
+pub use row::{Flag, KeySpec, Role, Row};
 pub(crate) use session::Trial;
 pub use session::{Resume, Session};
-pub use table::Table;
 pub use writes::PipelineWrites;

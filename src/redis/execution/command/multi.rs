@@ -1,6 +1,6 @@
 //! [`Multi`]: the commands that a connection has queued since `MULTI`, and the keys that it watches.
 
-use super::row::Command;
+use super::row::Row;
 use crate::args::{Args, KeptArgs};
 use crate::error_reply::ErrorReply;
 use crate::execution::storage::WatchedKeys;
@@ -13,7 +13,7 @@ pub(crate) const ABORTED: ErrorReply =
 /// A queued command.
 #[derive(Clone, Debug)]
 pub(crate) struct Queued {
-    pub(crate) command: &'static Command,
+    pub(crate) command: &'static Row,
     pub(crate) args: KeptArgs,
 }
 
@@ -66,7 +66,7 @@ impl Multi {
     }
 
     /// Queues a command.
-    pub(crate) fn add(&mut self, command: &'static Command, args: Args<'_>) {
+    pub(crate) fn add(&mut self, command: &'static Row, args: Args<'_>) {
         if let Some(queue) = self.queue.as_mut().filter(|queue| queue.aborted.is_none()) {
             let args = args.keep();
             queue.bytes += args.cost();

@@ -1,33 +1,10 @@
-//! [`Redis`]: what all connections share.
+//! The methods of [`Redis`], which all connections share.
 
-use super::table::Table;
+use super::context::{Redis, Table};
 use crate::execution::storage::{Collections, Options};
-use crate::execution::waits::{QueueId, Reservations, Waiters};
-use crate::keyspace::{LOCAL_WRITES, REMOTE_JOBS, ScanPositions, ThreadQuota};
-use crate::scripts::Scripts;
+use crate::execution::waits::QueueId;
+use crate::keyspace::{LOCAL_WRITES, REMOTE_JOBS, ThreadQuota};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
-/// What all connections share.
-#[derive(Debug)]
-pub struct Redis {
-    /// The commands.
-    pub table: Table,
-    /// Their limits.
-    pub options: Options,
-    /// Whether commands record their changes as [events](crate::Event).
-    pub records_changes: AtomicBool,
-    /// The threads for writes to local keyspaces that are large, or [would
-    /// stall](crate::Executor::would_stall).
-    pub local_writes: ThreadQuota,
-    /// The threads for jobs that may wait for pages on other nodes.
-    pub(crate) remote_jobs: ThreadQuota,
-    pub(crate) collections: Collections,
-    pub(crate) scripts: Scripts,
-    pub(crate) reservations: Arc<Reservations>,
-    pub(crate) waiters: Arc<Waiters>,
-    pub(crate) scan_positions: Arc<ScanPositions>,
-}
 
 impl Redis {
     /// Begins without scripts and without waiting clients.

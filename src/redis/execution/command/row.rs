@@ -1,10 +1,8 @@
-//! [`Command`]: a row of the table of commands.
+//! [`Row`]: a row of the table of commands.
 //!
 //! The row has all that others need to know about a command: the replies to `COMMAND`, the checks of users'
 //! rights, the metrics, and where the command may run.
 
-use super::context::{CommandContext, CommandResult};
-use super::session::Session;
 use crate::args::{Args, integer};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::KeyAccess;
@@ -100,11 +98,11 @@ pub enum Role {
 pub(crate) const HELP: (&str, i64) = ("HELP", 2);
 
 /// Says how long a command waits if it finds nothing: not at all for `None`, and for ever for zero.
-type Timeout = fn(Args<'_>) -> Result<Option<Duration>, ErrorReply>;
+pub(super) type Timeout = fn(Args<'_>) -> Result<Option<Duration>, ErrorReply>;
 
-/// A command.
+/// The description of a [`Command`](crate::Command).
 #[derive(Debug)]
-pub struct Command {
+pub struct Row {
     /// The name, in lower case.
     pub name: &'static str,
     pub(crate) arity: i64,
@@ -113,83 +111,16 @@ pub struct Command {
     pub(crate) keys: KeySpec,
     pub(crate) group: &'static str,
     pub(crate) summary: &'static str,
-    pub(crate) run: fn(&mut CommandContext<'_>, Args<'_>) -> CommandResult,
-    flags: &'static [Flag],
-    roles: &'static [Role],
+    pub(super) flags: &'static [Flag],
+    pub(super) roles: &'static [Role],
     /// The keyspace event for a string that the command writes.
     pub(crate) string_event: &'static str,
     pub(crate) subcommands: &'static [(&'static str, i64)],
-    is_alone: fn(Args<'_>, &Session) -> bool,
     pub(crate) timeout: Option<Timeout>,
     pub(crate) more_keys: Option<fn(Args<'_>) -> Range<usize>>,
 }
 
-impl Command {
-    /// Creates a row. `arity` is the number of arguments, including the name. A negative number is a minimum:
-    /// -2 means at least two.
-    pub const fn new(
-        name: &'static str,
-        arity: i64,
-        access: KeyAccess,
-        keys: KeySpec,
-        group: &'static str,
-        summary: &'static str,
-        run: fn(&mut CommandContext<'_>, Args<'_>) -> CommandResult,
-    ) -> Command {
-        Command {
-            name,
-            arity,
-            access,
-            keys,
-            group,
-            summary,
-            run,
-            flags: &[],
-            roles: &[],
-            string_event: name,
-            subcommands: &[],
-            is_alone: |_, _| false,
-            timeout: None,
-            more_keys: None,
-        }
-    }
-
-    /// Sets the flags.
-    pub const fn with(self, flags: &'static [Flag]) -> Command {
-        Command { flags, ..self }
-    }
-
-    /// Sets the roles.
-    pub const fn roles(self, roles: &'static [Role]) -> Command {
-        Command { roles, ..self }
-    }
-
-    /// Sets the keyspace event for a string that the command writes. By default that is the command's name.
-    pub(crate) const fn announces(self, string_event: &'static str) -> Command {
-        Command { string_event, ..self }
-    }
-
-    /// Sets the subcommands: their names in capitals, each with an arity that includes the command and the
-    /// subcommand.
-    pub const fn subcommands(self, subcommands: &'static [(&'static str, i64)]) -> Command {
-        Command { subcommands, ..self }
-    }
-
-    /// Treats the command as if it had [`Flag::Alone`] when `is_alone` is true.
-    pub const fn alone_if(self, is_alone: fn(Args<'_>, &Session) -> bool) -> Command {
-        Command { is_alone, ..self }
-    }
-
-    /// Lets the command wait. If `timeout` fails, the command runs once, and must give the error itself.
-    pub(crate) const fn blocks(self, timeout: Timeout) -> Command {
-        Command { timeout: Some(timeout), ..self }
-    }
-
-    /// Sets which further arguments are keys.
-    pub(crate) const fn more_keys(self, keys: fn(Args<'_>) -> Range<usize>) -> Command {
-        Command { more_keys: Some(keys), ..self }
-    }
-
+impl Row {
     /// Whether the command has a flag.
     #[inline]
     pub fn has(&self, flag: Flag) -> bool {
@@ -207,27 +138,9 @@ impl Command {
         fits(args, self.arity)
     }
 
-    /// Whether the command can run in a transaction or a script.
-    pub(crate) fn can_join(&self, args: Args<'_>, session: &Session) -> bool {
-        !self.has(Flag::Alone) && !(self.is_alone)(args, session)
-    }
-
     /// Whether its reply may depend on what keys hold.
     pub(crate) fn may_read(&self) -> bool {
         self.access != KeyAccess::None || self.has_role(Role::RunsTransaction)
-    }
-
-    /// Returns the keys on which its reply may depend. `None` stands for keys that it does not name.
-    pub(crate) fn keys_read<'a>(
-        &self,
-        args: Args<'a>,
-        session: &Session,
-    ) -> impl Iterator<Item = Option<&'a [u8]>> + use<'a> {
-        let may_read = self.may_read() && self.takes(args);
-        let mut named = may_read.then(|| self.keys_of(args)).into_iter().flatten().peekable();
-        let reads_others =
-            may_read && (named.peek().is_none() || self.has(Flag::Eval) || !self.can_join(args, session));
-        named.map(Some).chain(reads_others.then_some(None))
     }
 
     /// Returns the arguments in `args` that are keys. If a script's number of keys is invalid, there are

@@ -1,6 +1,7 @@
-//! [`Table`]: the commands, by index and by name.
+//! [`ByName`]: the commands, by index and by name.
 
-use super::row::Command;
+use super::row::Row;
+use std::ops::Deref;
 
 /// Size of the hash table of names: a power of two, several times the number of commands.
 const HASH_SLOTS: usize = 1024;
@@ -8,21 +9,21 @@ const HASH_SLOTS: usize = 1024;
 /// No command has a longer name.
 const LONGEST_NAME: usize = 24;
 
-/// The commands that clients can call, sorted by name.
+/// Commands, sorted by name.
 #[derive(Debug)]
-pub struct Table {
-    commands: Vec<&'static Command>,
+pub struct ByName<C: 'static> {
+    commands: Vec<&'static C>,
     /// The index of a command by the hash of its name. Collisions are resolved by linear probing.
     by_name: [u16; HASH_SLOTS],
 }
 
-impl Table {
+impl<C: Deref<Target = Row>> ByName<C> {
     /// Joins sets of commands, such as those of [`COMMANDS`](crate::COMMANDS) and a program's own.
     ///
     /// # Panics
     /// If there are 1024 commands or more.
-    pub fn new(sets: &[&'static [Command]]) -> Table {
-        let mut commands: Vec<&Command> = sets.iter().copied().flatten().collect();
+    pub fn new(sets: &[&'static [C]]) -> Self {
+        let mut commands: Vec<&C> = sets.iter().copied().flatten().collect();
         assert!(commands.len() < HASH_SLOTS, "too many commands");
         commands.sort_unstable_by_key(|command| command.name);
         let mut by_name = [u16::MAX; HASH_SLOTS];
@@ -33,16 +34,24 @@ impl Table {
             }
             by_name[at] = index as u16;
         }
-        Table { commands, by_name }
+        ByName { commands, by_name }
     }
 
     /// All commands.
-    pub fn commands(&self) -> &[&'static Command] {
+    pub fn commands(&self) -> &[&'static C] {
         &self.commands
     }
 
+    /// The command that has this row.
+    ///
+    /// # Panics
+    /// If the row is of another table.
+    pub(crate) fn of(&self, row: &Row) -> &'static C {
+        self.find(row.name.as_bytes()).expect("the row is of this table").1
+    }
+
     /// The command of this name, and its index. The case of the name does not matter.
-    pub fn find(&self, name: &[u8]) -> Option<(usize, &'static Command)> {
+    pub fn find(&self, name: &[u8]) -> Option<(usize, &'static C)> {
         if name.len() > LONGEST_NAME {
             return None;
         }

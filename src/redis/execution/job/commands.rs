@@ -47,7 +47,7 @@ impl Job {
         let reply = match self.commands.first().filter(|_| !self.is_transaction) {
             Some(Queued { command, args }) => {
                 let mut reply = Vec::new();
-                let result = run.command(command, args.args(), &mut reply);
+                let result = run.command(run.redis.table.of(command), args.args(), &mut reply);
                 result.and_then(|result| result.map_err(Stopped::Failed)).map(|()| reply)
             }
             None => run.transaction(&self.commands),

@@ -13,9 +13,9 @@ impl Run<'_> {
     pub(super) fn transaction(&mut self, commands: &[Queued]) -> Result<Vec<u8>, Stopped> {
         let mut replies = Vec::new();
         Reply::new(&mut replies, self.session.resp3).array(commands.len());
-        commands
-            .iter()
-            .try_for_each(|Queued { command, args }| self.step(command, args.args(), &mut replies, 0))?;
+        for Queued { command, args } in commands {
+            self.step(self.redis.table.of(command), args.args(), &mut replies, 0)?;
+        }
         Ok(replies)
     }
 
