@@ -4,8 +4,7 @@ use crate::{imports, is_test_file, production, sources};
 use std::collections::BTreeSet;
 
 /// Folders with their floors, lowest first. The modules of one floor do not know each other. A folder's door
-/// (`mod.rs` or `lib.rs`) and its tests may import anything in it. Modules that are joined by `+` may import
-/// each other.
+/// (`mod.rs` or `lib.rs`) and its tests may import anything in it.
 const FLOORS: &[(&str, &str)] = &[
     (
         "formats/block",
@@ -80,7 +79,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/fs",
-        "cgroup direct eviction filename interrupted lock_owner no_wait polling ready_pages system < cold_reads lazy_file quota reserve_file < held_file lending simulated \
+        "cgroup direct eviction filename interrupted lock_owner no_wait ready_pages system < cold_reads lazy_file quota reserve_file < held_file lending simulated \
          < foreign lock mmap positioned < local_file < mapped_log < local < memory_env",
     ),
     ("src/engine/fs/local", "dir_handle resolved"),
@@ -100,20 +99,20 @@ const FLOORS: &[(&str, &str)] = &[
         "src/engine/memtable",
         "block < arena < bloom range_delete_index versions < range_deletes tree < cursor gaps inserter",
     ),
-    ("src/engine/layers", "assembly builder conditions db kept_files keyspace options view"),
+    ("src/engine/layers", "assembly builder conditions db kept_files keyspace options pool view"),
     ("src/engine/maintenance", "compactions damaged keys scrubbing"),
     ("src/engine/operator", "built_in operands"),
     ("src/engine/options", "chosen < keyspace"),
     (
         "src/engine/read",
-        "bounds key_head point spare toll < chain_cache key_range level_cursor ttl_buckets < read_state source < get \
+        "bounds key_head point position spare toll < chain_cache key_range level_cursor ttl_buckets < read_state source < get \
          merge_cursor snapshot_list < estimate newer_writes operand_chain options skipped_deletes < \
          saved_value tombstones < visible < cursor scan < count range",
     ),
     ("src/engine/record", "header packed < reader text < salvage writer"),
     ("src/engine/retention", "epochs frontier < ledger"),
     ("src/engine/salvage", "entries < sorter < candidate"),
-    ("src/engine/scope", "moves scoped < readable writable < atomic"),
+    ("src/engine/scope", "pages scoped < readable writable < atomic"),
     ("src/engine/scrub", "bookmark queue < scrubber < paced_file"),
     ("src/engine/sorted", "flat_map sort"),
     (
@@ -234,7 +233,10 @@ const FLOORS: &[(&str, &str)] = &[
         "src/redis/execution",
         "waits < storage < command < announce page_gc retry transact < access values < job",
     ),
-    ("src/redis/execution/command", "event writes < outcome < context+host+multi+redis+row+session+table"),
+    (
+        "src/redis/execution/command",
+        "event row writes < host multi outcome table < session < context < definition redis",
+    ),
     ("src/redis/execution/job", "run < evaluate < steps < batch commands < long < atomic"),
     (
         "src/redis/execution/storage",
@@ -360,7 +362,7 @@ fn module(path: &str) -> Vec<&str> {
 }
 
 fn names(floors: &str) -> impl Iterator<Item = &str> {
-    floors.split([' ', '<', '+']).filter(|name| !name.is_empty())
+    floors.split([' ', '<']).filter(|name| !name.is_empty())
 }
 
 #[test]
@@ -392,7 +394,6 @@ fn modules_import_only_from_lower_floors() {
     let mut wrong = Vec::new();
     for (folder, floors) in FLOORS {
         let floor = |room: &str| floors.split('<').position(|floor| names(floor).any(|name| name == room));
-        let group = |room: &str| floors.split(' ').position(|group| names(group).any(|name| name == room));
         let doors = [format!("{folder}/mod.rs"), format!("{folder}/lib.rs"), format!("{folder}.rs")];
         let (_, door) = sources.iter().find(|(name, _)| doors.contains(name)).expect(folder);
         let inside = module(folder);
@@ -405,9 +406,7 @@ fn modules_import_only_from_lower_floors() {
                 };
                 let other =
                     if floor(named).is_some() { Some(named.clone()) } else { imports::origin(door, named) };
-                if let Some(other) =
-                    other.filter(|other| group(other) != group(own) && floor(other) >= floor(own))
-                {
+                if let Some(other) = other.filter(|other| other != own && floor(other) >= floor(own)) {
                     wrong.push(format!("{name}: `{own}` must not import `{other}` ({})", path.join("::")));
                 }
             }

@@ -1,10 +1,10 @@
 //! What the backup and the restore of a cluster download from a bucket, with and without a key.
 
 use crate::KEY;
-use esker::layers::ClusterBackup;
 use esker::layers::random::Random;
+use esker::layers::{BackupSource, ClusterBackup};
 use esker::testing::SimEnv;
-use esker::tools::{BackupReport, BackupSource, Backups};
+use esker::tools::{BackupReport, Backups};
 use esker::{Builder, Db};
 use esker_tests::bucket::SimBucket;
 use std::fs;

@@ -44,10 +44,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("store", "store_files_among"),
     ("tools", "inspect"),
     // Reads.
-    (
-        "Readable Cursor Pages Pairs Range TransactionCursor TransactionRange TypedCursor View InspectOptions",
-        "*",
-    ),
+    ("Readable Cursor Pages Pairs Position Range TransactionRange TypedCursor View InspectOptions", "*"),
     // Plain values.
     (
         "BackupCheck ByLevel ChangeKind CompactionStrategy Counter EncryptionStats Error KeyWriter RepairReport Set VerifyReport",

@@ -169,7 +169,6 @@ impl StoreChoice {
             durability(durability(self.synced)),
             table_format(Arc::new(Bare)),
             reserve_space(self.reserves),
-            poll_reads(self.switches & 1 != 0),
             stop_if_removed(self.switches & 2 != 0),
             keep_changed_options(self.switches != 5),
             allow_other_files(self.switches & 4 != 0)

@@ -203,15 +203,6 @@ impl Builder {
         self
     }
 
-    /// Whether reads of single blocks poll the device instead of sleeping until it answers (Linux only). On
-    /// virtual machines with a fast disk, this makes lookups in a store larger than memory up to a third
-    /// faster, for twice the processor time. At most half of the processors poll, and no read polls for
-    /// longer than 0.2 ms. Default false.
-    pub fn poll_reads(mut self, yes: bool) -> Self {
-        self.settings.poll_reads = yes;
-        self
-    }
-
     /// Adds a table format to the built-in ones. Tables of this format can then be read, and
     /// [`KeyspaceOptions::format`] can name it. A store does not open if it has a table of an unknown format.
     /// The format may take the name of any built-in one but `block` and `plain`.
@@ -346,7 +337,6 @@ impl std::fmt::Debug for Builder {
             .field("memory_budget", &self.settings.memory_budget)
             .field("durability", &self.settings.durability)
             .field("table_io", &self.settings.table_io)
-            .field("poll_reads", &self.settings.poll_reads)
             .field("recovery", &self.settings.recovery)
             .finish_non_exhaustive()
     }

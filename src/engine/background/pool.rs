@@ -117,32 +117,11 @@ impl Pool {
         Pool::start(&settings, Some(memory), true)
     }
 
-    /// Starts a pool that shares threads, and a [limit](crate::Builder::max_memtable_bytes) on the memtables
-    /// of all its stores together. Each store also keeps its own [budget](crate::Builder::memory_budget) and
-    /// cache.
-    ///
-    /// # Errors
-    /// Those of [`new`](Pool::new).
-    pub fn of_memtables(max_memtable_bytes: usize, background_threads: usize) -> Result<Pool> {
-        let memory_budget = max_memtable_bytes.saturating_mul(2).max(crate::MIN_MEMORY_BUDGET);
-        let settings =
-            Settings { memory_budget, background_threads: Some(background_threads), ..Settings::default() };
-        settings.check()?;
-        Pool::start(&settings, None, true)
-    }
-
-    /// Starts a pool that shares only threads. Each of its stores keeps its own
-    /// [budget](crate::Builder::memory_budget) and cache.
-    ///
-    /// # Errors
-    /// Those of [`new`](Pool::new).
-    pub fn of_threads(background_threads: usize) -> Result<Pool> {
-        let settings = Settings { background_threads: Some(background_threads), ..Settings::default() };
-        settings.check()?;
-        Pool::start(&settings, None, false)
-    }
-
-    fn start(settings: &Settings, memory: Option<SharedMemory>, limits_memtables: bool) -> Result<Pool> {
+    pub(crate) fn start(
+        settings: &Settings,
+        memory: Option<SharedMemory>,
+        limits_memtables: bool,
+    ) -> Result<Pool> {
         let workers = Arc::new(Workers::shared(settings.threads().max(2)));
         let (members, unchecked, checking) = Default::default();
         let pool = PoolState {

@@ -149,7 +149,6 @@ impl Env for LendingEnv {
         fn canonicalize(path: &Path) -> io::Result<PathBuf>;
         fn open(path: &Path) -> io::Result<Arc<dyn ByteSource>>;
         fn open_direct(path: &Path) -> io::Result<Arc<dyn ByteSource>>;
-        fn open_hurried(path: &Path) -> io::Result<Arc<dyn ByteSource>>;
         fn map(path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>>;
         fn truncate(path: &Path, len: u64) -> io::Result<()>;
         fn sync_file(path: &Path) -> io::Result<()>;

@@ -26,8 +26,6 @@ mod mapped_log;
 pub(crate) mod memory_env;
 mod mmap;
 pub(crate) mod no_wait;
-#[cfg(target_os = "linux")]
-mod polling;
 mod positioned;
 mod quota;
 mod ready_pages;
@@ -132,6 +130,7 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
 
     /// Does work that later appends would otherwise do. It may run during any other call. A log calls it
     /// every few KiB, while other threads can append. The default does nothing.
+    #[doc(hidden)]
     fn prepare(&self) {}
 
     /// The pages of a mapped log. A file without any gets all its bytes through `append`.
@@ -157,6 +156,7 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// An error of the device, or a lack of space.
+    #[doc(hidden)]
     fn start_writeback(&self, _offset: u64, _len: u64) -> io::Result<()> {
         Ok(())
     }
@@ -288,15 +288,6 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// See [`create`](Env::create).
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>>;
 
-    /// Like [`open`](Env::open), for reads that should poll the device instead of sleeping. Used if
-    /// [`Builder::poll_reads`](crate::Builder::poll_reads) is on. The default opens the file as usual.
-    ///
-    /// # Errors
-    /// See [`create`](Env::create).
-    fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        self.open(path)
-    }
-
     /// Like [`open`](Env::open), for [scrubbing](crate::Db::set_scrubbing): reads should come from the
     /// device, and leave the page cache as it is. The default opens the file as usual.
     ///
@@ -359,6 +350,7 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// A number that tells a file which nobody writes to from every other file, also from a copy on another
     /// machine. A rename does not change it. `None` if unknown. Backups use it to tell a store from a copy of
     /// its directory.
+    #[doc(hidden)]
     fn fingerprint(&self, _path: &Path) -> Option<u64> {
         None
     }
@@ -443,6 +435,7 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
 
     /// Makes [`free_space`](Env::free_space) count all writes and removals so far. Some file systems report
     /// them late. A store calls this only when space is scarce.
+    #[doc(hidden)]
     fn update_free_space(&self, _dir: &Path) {}
 
     /// Gives a file a length of `len` bytes, all of which take space on the disk. Creates it if it is
@@ -473,6 +466,7 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
 
     /// The quota that open tables count against. By default all stores of the process share one, which
     /// follows the system's limit of maps. An environment that wraps another returns the quota of that one.
+    #[doc(hidden)]
     fn table_quota(&self) -> Arc<TableQuota> {
         TableQuota::of_process()
     }
@@ -480,6 +474,7 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// Whether the next `reads` lookups or seeks of the calling thread will probably wait for the device. If
     /// so, the store asks for their blocks together. It always does that if its tables exceed
     /// [memory](Env::memory_limit). The default is `false`.
+    #[doc(hidden)]
     fn are_reads_cold(&self, reads: usize) -> bool {
         let _ = reads;
         false
@@ -491,6 +486,7 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Called by a background thread to lower its own priority by this niceness, from 0 to 19. Only a hint.
+    #[doc(hidden)]
     fn lower_priority(&self, niceness: u8) {
         let _ = niceness;
     }

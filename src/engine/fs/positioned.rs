@@ -3,8 +3,6 @@
 
 use super::no_wait;
 #[cfg(target_os = "linux")]
-use super::polling::Polling;
-#[cfg(target_os = "linux")]
 use esker_table::Advice;
 use esker_table::{ByteSource, Slice};
 use std::fs::File;
@@ -15,36 +13,29 @@ use std::io;
 pub(super) struct Positioned {
     file: File,
     len: u64,
-    /// Set if reads may poll the device.
-    #[cfg(target_os = "linux")]
-    polling: Option<Polling>,
 }
 
 impl Positioned {
-    /// Reads `file`. If `hurried` is set, reads may poll the device, which takes processor time but returns
-    /// sooner.
-    #[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "there is no such way"))]
-    pub(super) fn new(file: File, hurried: bool) -> io::Result<Positioned> {
+    pub(super) fn new(file: File) -> io::Result<Positioned> {
         let len = file.metadata()?.len();
-        Ok(Positioned {
-            file,
-            len,
-            #[cfg(target_os = "linux")]
-            polling: hurried.then(Polling::default),
-        })
+        Ok(Positioned { file, len })
     }
 
     fn fill(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         #[cfg(target_os = "linux")]
-        if no_wait::is_on() && super::polling::ask(&self.file, offset, out) == Ok(true) {
+        if no_wait::is_on() && self.fill_from_page_cache(offset, out) {
             return Ok(());
         }
         no_wait::check()?;
-        #[cfg(target_os = "linux")]
-        if self.polling.as_ref().is_some_and(|polling| polling.read(&self.file, offset, out)) {
-            return Ok(());
-        }
         read_at(&self.file, out, offset)
+    }
+
+    /// Never waits for the device. Returns whether all bytes were there.
+    #[cfg(target_os = "linux")]
+    fn fill_from_page_cache(&self, offset: u64, out: &mut [u8]) -> bool {
+        use rustix::io::{ReadWriteFlags, preadv2};
+        let len = out.len();
+        preadv2(&self.file, &mut [io::IoSliceMut::new(out)], offset, ReadWriteFlags::NOWAIT) == Ok(len)
     }
 }
 

@@ -10,6 +10,7 @@ mod db;
 mod kept_files;
 mod keyspace;
 mod options;
+mod pool;
 mod view;
 
 pub use crate::conflicts::{KeyLocks, LockFailure, LockOwner, LockRequest};
@@ -20,6 +21,7 @@ pub use crate::fs::filename::{NEW_STORE, is_store_file};
 pub use crate::hook::{Collector, CollectorFactory, EntryCount, Fold, Folded, Shadow};
 pub use crate::store::directory::store_files_among;
 pub use crate::tools::backup::cluster::ClusterBackup;
+pub use crate::tools::backup::digest::BackupSource;
 pub use assembly::{KeyspaceParts, TablePart};
 pub use esker_table::codec::varint;
 pub use esker_table::random;

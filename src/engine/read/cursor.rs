@@ -4,6 +4,7 @@ use super::bounds::Bounds;
 use super::get::Value;
 use super::options::ReadOptions;
 use super::point::ReadPoint;
+use super::position::Position;
 use super::read_state::ReadState;
 use super::visible::VisibleCursor;
 use crate::error::Result;
@@ -37,7 +38,13 @@ use std::sync::Arc;
 /// assert!(cursor.next()? && cursor.next()? && !cursor.next()?);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-pub struct Cursor {
+///
+/// `P` says what the cursor moves over. In a [transaction](crate::scope::TransactionCursor), that includes
+/// the transaction's own writes.
+pub struct Cursor<P = Stored>(pub(crate) P);
+
+/// The position of a [`Cursor`] among what is stored.
+pub struct Stored {
     visible: VisibleCursor,
 }
 
@@ -53,37 +60,48 @@ impl Cursor {
         bounds: Bounds,
         options: &ReadOptions,
     ) -> Cursor {
-        Cursor { visible: state.visible(point, options.snapshot.clone(), bounds, &options.tables) }
+        Cursor(Stored { visible: state.visible(point, options.snapshot.clone(), bounds, &options.tables) })
     }
 
     /// What [`at`](Cursor::at) has got, besides the bounds.
     pub(crate) fn parts(&self) -> (Arc<ReadState>, ReadPoint, ReadOptions) {
-        let (point, options) = self.visible.view();
-        (self.visible.state().clone(), point, options)
+        let (point, options) = self.0.visible.view();
+        (self.0.visible.state().clone(), point, options)
     }
 
     /// The current value with its expiry.
     pub(crate) fn expiring_value(&self) -> Value {
-        Value { bytes: self.value_slice(), validity: self.visible.validity(), seqno: self.visible.seqno() }
+        Value {
+            bytes: self.value_slice(),
+            validity: self.0.visible.validity(),
+            seqno: self.0.visible.seqno(),
+        }
     }
 
     /// Tells the cursor that the caller will read values with `shared_value`, so that the cursor need not
     /// copy them.
     pub(super) fn share_values(&mut self) {
-        self.visible.share_values();
+        self.0.visible.share_values();
     }
 
     /// The current value as a slice, if that needs no copy.
     #[inline]
     pub(super) fn shared_value(&self) -> Option<Slice> {
-        self.visible.shared_value()
+        self.0.visible.shared_value()
     }
 
     /// Tells the cursor that the caller will read no more values.
     pub(crate) fn skip_values(&mut self) {
-        self.visible.skip_values();
+        self.0.visible.skip_values();
     }
 
+    /// The time that is stored with the current entry, in milliseconds since 1970.
+    pub(crate) fn own_expiry(&self) -> Option<u64> {
+        self.0.visible.validity().expires_at()
+    }
+}
+
+impl<P: Position> Cursor<P> {
     /// Goes to the first key.
     ///
     /// # Errors
@@ -91,7 +109,7 @@ impl Cursor {
     /// needs a newer version of Esker or a feature that is not built in. `Closed` if a table was removed
     /// after the store was closed.
     pub fn seek_first(&mut self) -> Result<bool> {
-        self.visible.seek_first()
+        self.0.seek_first()
     }
 
     /// Goes to the last key.
@@ -99,7 +117,7 @@ impl Cursor {
     /// # Errors
     /// As [`seek_first`](Cursor::seek_first).
     pub fn seek_last(&mut self) -> Result<bool> {
-        self.visible.seek_last()
+        self.0.seek_last()
     }
 
     /// Goes to the first key at or after `key`.
@@ -107,7 +125,7 @@ impl Cursor {
     /// # Errors
     /// As [`seek_first`](Cursor::seek_first).
     pub fn seek(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.visible.seek(key.as_ref())
+        self.0.seek(key.as_ref())
     }
 
     /// Goes to the last key at or before `key`.
@@ -115,7 +133,7 @@ impl Cursor {
     /// # Errors
     /// As [`seek_first`](Cursor::seek_first).
     pub fn seek_for_prev(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.visible.seek_for_prev(key.as_ref())
+        self.0.seek_for_prev(key.as_ref())
     }
 
     /// Goes to the next key.
@@ -126,7 +144,7 @@ impl Cursor {
     #[allow(clippy::should_implement_trait)]
     #[inline]
     pub fn next(&mut self) -> Result<bool> {
-        self.visible.next()
+        self.0.next()
     }
 
     /// Goes to the previous key.
@@ -135,55 +153,103 @@ impl Cursor {
     /// As [`seek_first`](Cursor::seek_first).
     #[inline]
     pub fn prev(&mut self) -> Result<bool> {
-        self.visible.prev()
+        self.0.prev()
     }
 
     /// Whether the cursor stands on an entry.
     #[inline]
     pub fn valid(&self) -> bool {
-        self.visible.valid()
+        self.0.valid()
     }
 
     /// The current key. Empty if the cursor stands on no entry.
     #[inline]
     pub fn key(&self) -> &[u8] {
-        self.visible.key()
+        self.0.key()
     }
 
     /// The current value. Empty if the cursor stands on no entry.
     #[inline]
     pub fn value(&self) -> &[u8] {
-        self.visible.value()
+        self.0.value()
     }
 
     /// The value as a [`Slice`] that outlives the next move.
     pub fn value_slice(&self) -> Slice {
-        self.shared_value().unwrap_or_else(|| Slice::copy_from(self.value()))
+        self.0.value_slice()
     }
 
     /// When the current entry [expires](crate::Keyspace::get_expiring). `None` if it does not, or if the
     /// cursor stands on no entry.
     pub fn expires_at(&self) -> Option<std::time::SystemTime> {
-        if !self.valid() {
-            return None;
-        }
-        // A forked child must not wait for the lock of the TTL buckets.
-        if self.visible.state().origin().is_inherited() {
-            return self.own_expiry().map(crate::expiry::system_time);
-        }
-        self.visible
-            .state()
-            .expiry_of(self.visible.seqno(), self.own_expiry())
-            .map(crate::expiry::system_time)
-    }
-
-    /// The time that is stored with the current entry, in milliseconds since 1970.
-    pub(crate) fn own_expiry(&self) -> Option<u64> {
-        self.visible.validity().expires_at()
+        self.0.expires_at()
     }
 }
 
-impl std::fmt::Debug for Cursor {
+impl Position for Stored {
+    #[inline]
+    fn seek_first(&mut self) -> Result<bool> {
+        self.visible.seek_first()
+    }
+
+    #[inline]
+    fn seek_last(&mut self) -> Result<bool> {
+        self.visible.seek_last()
+    }
+
+    #[inline]
+    fn seek(&mut self, key: &[u8]) -> Result<bool> {
+        self.visible.seek(key)
+    }
+
+    #[inline]
+    fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool> {
+        self.visible.seek_for_prev(key)
+    }
+
+    #[inline]
+    fn next(&mut self) -> Result<bool> {
+        self.visible.next()
+    }
+
+    #[inline]
+    fn prev(&mut self) -> Result<bool> {
+        self.visible.prev()
+    }
+
+    #[inline]
+    fn valid(&self) -> bool {
+        self.visible.valid()
+    }
+
+    #[inline]
+    fn key(&self) -> &[u8] {
+        self.visible.key()
+    }
+
+    #[inline]
+    fn value(&self) -> &[u8] {
+        self.visible.value()
+    }
+
+    fn value_slice(&self) -> Slice {
+        self.visible.shared_value().unwrap_or_else(|| Slice::copy_from(self.value()))
+    }
+
+    fn expires_at(&self) -> Option<std::time::SystemTime> {
+        if !self.valid() {
+            return None;
+        }
+        let state = self.visible.state();
+        let own = self.visible.validity().expires_at();
+        // A forked child must not wait for the lock of the TTL buckets.
+        let millis =
+            if state.origin().is_inherited() { own } else { state.expiry_of(self.visible.seqno(), own) };
+        millis.map(crate::expiry::system_time)
+    }
+}
+
+impl<P: Position> std::fmt::Debug for Cursor<P> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Cursor")
             .field("valid", &self.valid())

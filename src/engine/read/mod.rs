@@ -23,6 +23,7 @@ mod newer_writes;
 mod operand_chain;
 mod options;
 mod point;
+mod position;
 mod range;
 mod read_state;
 mod saved_value;
@@ -42,12 +43,14 @@ pub use options::ReadOptions;
 pub use range::{Keys, Range};
 
 pub(crate) use bounds::Bounds;
+pub(crate) use cursor::Stored;
 pub(crate) use get::Value;
 #[cfg(test)]
 pub(crate) use merge_cursor::MergeCursor;
 pub(crate) use newer_writes::{Reach, Search};
 pub(crate) use operand_chain::apply;
 pub(crate) use point::ReadPoint;
+pub(crate) use position::Position;
 pub(crate) use read_state::{ReadContext, ReadState, Views};
 pub(crate) use snapshot_list::{Shown, SnapshotGuard, SnapshotList};
 #[cfg(test)]

@@ -37,7 +37,7 @@
 //! ```
 
 pub(crate) mod atomic;
-mod moves;
+mod pages;
 pub(crate) mod readable;
 mod scoped;
 pub(crate) mod writable;
@@ -45,7 +45,7 @@ pub(crate) mod writable;
 pub use crate::api::Fetch;
 pub use crate::transaction::{TransactionCursor, TransactionRange};
 pub use crate::write::CommitFuture;
-pub use moves::{Pages, Seek};
+pub use pages::Pages;
 pub use scoped::{AnyKeyspace, Batched, Options, Scoped};
 
 pub(crate) use scoped::Sealed;

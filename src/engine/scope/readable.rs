@@ -1,11 +1,11 @@
 //! [`Readable`]: the reads of every scope.
 
-use super::moves::{Pages, Seek};
+use super::pages::Pages;
 use super::scoped::{Scoped, Sealed};
 use crate::api::{Db, Keyspace, Snapshot};
 use crate::error::Result;
-use crate::read::{Bounds, Cursor, KeyRange, Keys, Range, ReadOptions};
-use crate::transaction::{Transaction, TransactionCursor, TransactionRange};
+use crate::read::{Bounds, Cursor, KeyRange, Keys, Position, Range, ReadOptions, Stored};
+use crate::transaction::{InTransaction, Transaction, TransactionRange};
 use crate::write::WriteOptions;
 use esker_table::Slice;
 use std::iter::Map;
@@ -30,8 +30,8 @@ pub trait Readable: Sealed {
     where
         Self: 'a;
 
-    /// [`Cursor`], or [`TransactionCursor`].
-    type Cursor<'a>: Seek
+    /// What its [`Cursor`] moves over.
+    type Position<'a>: Position
     where
         Self: 'a;
 
@@ -77,7 +77,7 @@ pub trait Readable: Sealed {
     }
 
     /// A cursor over all pairs. It has no position yet.
-    fn cursor(&self) -> Result<Self::Cursor<'_>>;
+    fn cursor(&self) -> Result<Cursor<Self::Position<'_>>>;
 
     /// The exact number of keys. A table that overlaps nothing, and has no deletes and nothing that expires,
     /// knows its number. All other keys are scanned. So this is quick after a [compaction](Keyspace::compact)
@@ -116,7 +116,7 @@ macro_rules! stored_reads {
         impl Readable for $scope {
             type Range<'a> = Range where Self: 'a;
             type Keys<'a> = Keys where Self: 'a;
-            type Cursor<'a> = Cursor where Self: 'a;
+            type Position<'a> = Stored where Self: 'a;
 
             #[inline]
             fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
@@ -179,7 +179,7 @@ macro_rules! transaction_reads {
         impl<$($t)?> Readable for $scope {
             type Range<$a> = TransactionRange<$borrowed> where Self: $a;
             type Keys<$a> = Map<TransactionRange<$borrowed>, KeyOfPair> where Self: $a;
-            type Cursor<$a> = TransactionCursor<$borrowed> where Self: $a;
+            type Position<$a> = InTransaction<$borrowed> where Self: $a;
 
             fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
                 let $this = self;
@@ -205,9 +205,9 @@ macro_rules! transaction_reads {
                 Readable::range(self, ..).map(key_of)
             }
 
-            fn cursor(&self) -> Result<Self::Cursor<'_>> {
+            fn cursor(&self) -> Result<Cursor<Self::Position<'_>>> {
                 let $this = self;
-                TransactionCursor::new($tx, self.target())
+                InTransaction::cursor($tx, self.target())
             }
 
             fn len(&self) -> Result<u64> {

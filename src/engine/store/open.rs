@@ -295,7 +295,6 @@ fn caches(
     let (env, registry) = (settings.env.clone(), registry.clone());
     let tables =
         TableCache::new(env, dir, keys, settings.table_io, registry, blocks.clone(), metrics.clone());
-    tables.read_mode().set_polling(settings.poll_reads);
     Caches { tables, blocks, block_bytes: Mutex::new(bytes), lent_bytes: Default::default() }
 }
 

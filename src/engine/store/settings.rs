@@ -64,7 +64,6 @@ pub(crate) struct Settings {
     pub(crate) table_io: TableIo,
     /// How the log is written, unless it follows `table_io`.
     pub(crate) log_io: Option<TableIo>,
-    pub(crate) poll_reads: bool,
     pub(crate) recovery: Recovery,
     pub(crate) formats: Vec<Arc<dyn TableFormat>>,
     pub(crate) listeners: Vec<Arc<dyn EventListener>>,
@@ -122,7 +121,6 @@ impl Default for Settings {
             syncs_on_time: true,
             table_io: TableIo::Mmap,
             log_io: None,
-            poll_reads: false,
             recovery: Recovery::TolerateTornTail,
             formats: Vec::new(),
             listeners: Vec::new(),

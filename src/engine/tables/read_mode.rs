@@ -9,10 +9,9 @@
 //! These reads go through the page cache, although a block may then be in memory twice. Bypassing it
 //! (`RWF_DONTCACHE`) saves no reads from the device, because a cached page also holds parts of other blocks.
 
-use crate::fs::{Env, LazyFile};
+use crate::fs::LazyFile;
 use esker_table::{Advice, ByteSource, Slice};
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -20,8 +19,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Debug, Default)]
 pub(crate) struct ReadMode {
     by_position: AtomicBool,
-    /// Whether reads poll the device instead of sleeping.
-    polls: AtomicBool,
 }
 
 impl ReadMode {
@@ -35,16 +32,6 @@ impl ReadMode {
         } else if tables < room / 8 * 7 {
             self.by_position.store(false, Ordering::Relaxed);
         }
-    }
-
-    /// Sets whether reads poll the device.
-    pub(crate) fn set_polling(&self, yes: bool) {
-        self.polls.store(yes, Ordering::Relaxed);
-    }
-
-    /// Opens a table for pread.
-    pub(super) fn open(&self, env: &dyn Env, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        if self.polls.load(Ordering::Relaxed) { env.open_hurried(path) } else { env.open(path) }
     }
 
     /// Whether tables are read by pread, because they are larger than memory.

@@ -106,7 +106,7 @@ impl TableFile {
     }
 
     fn open(&self) -> Opened {
-        let open = |env: &dyn Env, path: &Path| self.dir.read_mode.open(env, path);
+        let open = |env: &dyn Env, path: &Path| env.open(path);
         match &*std_lock(&self.held) {
             Some(held) => held.open(open),
             None => self.at_path(|path| open(&*self.dir.env, path)),

@@ -4,18 +4,19 @@ use super::own_writes::OwnView;
 use super::{Transaction, TransactionRange};
 use crate::api::Keyspace;
 use crate::error::{Error, Result};
-use crate::read::{Bounds, Value};
+use crate::read::{Bounds, Cursor, Position, Value};
 use esker_table::Slice;
-use std::fmt;
 use std::ops::Bound::{Included, Unbounded};
 use std::time::SystemTime;
 
-/// A position among the keys that a [`Transaction`] sees. It moves like a [`Cursor`](crate::Cursor), and has
-/// its errors.
+/// A [`Cursor`] over the keys that a [`Transaction`] sees.
 ///
 /// Like a [`TransactionRange`], it shows only the transaction's writes from before it was made. Only the keys
 /// that it has passed count as read.
-pub struct TransactionCursor<'a> {
+pub type TransactionCursor<'a> = Cursor<InTransaction<'a>>;
+
+/// The position of a [`TransactionCursor`].
+pub struct InTransaction<'a> {
     transaction: &'a Transaction,
     keyspace: Keyspace,
     own: OwnView,
@@ -25,19 +26,18 @@ pub struct TransactionCursor<'a> {
     failed: Option<Error>,
 }
 
-#[allow(clippy::missing_errors_doc, clippy::should_implement_trait)]
-impl<'a> TransactionCursor<'a> {
-    pub(crate) fn new(transaction: &'a Transaction, keyspace: &Keyspace) -> Result<TransactionCursor<'a>> {
+impl<'a> InTransaction<'a> {
+    pub(crate) fn cursor(transaction: &'a Transaction, keyspace: &Keyspace) -> Result<TransactionCursor<'a>> {
         transaction.check(keyspace)?;
         let own = transaction.state().writes.view();
-        Ok(TransactionCursor {
+        Ok(Cursor(InTransaction {
             transaction,
             keyspace: keyspace.clone(),
             own,
             ahead: None,
             current: None,
             failed: None,
-        })
+        }))
     }
 
     fn enter(&mut self, bounds: Bounds, forward: bool) -> Result<bool> {
@@ -47,7 +47,9 @@ impl<'a> TransactionCursor<'a> {
     }
 
     fn step(&mut self, forward: bool) -> Result<bool> {
-        self.failed.clone().map_or(Ok(()), Err)?;
+        if let Some(error) = &self.failed {
+            return Err(error.clone());
+        }
         let Some((_, range)) = self.ahead.as_mut().filter(|(way, _)| *way == forward) else {
             let bounds = match (&self.current, forward) {
                 (None, _) => Bounds::all(),
@@ -61,68 +63,51 @@ impl<'a> TransactionCursor<'a> {
             range.step(forward).transpose().inspect_err(|error| self.failed = Some(error.clone()))?;
         Ok(self.valid())
     }
+}
 
-    /// Goes to the first key.
-    pub fn seek_first(&mut self) -> Result<bool> {
+impl Position for InTransaction<'_> {
+    fn seek_first(&mut self) -> Result<bool> {
         self.enter(Bounds::all(), true)
     }
 
-    /// Goes to the last key.
-    pub fn seek_last(&mut self) -> Result<bool> {
+    fn seek_last(&mut self) -> Result<bool> {
         self.enter(Bounds::all(), false)
     }
 
-    /// Goes to the first key at or after `key`.
-    pub fn seek(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.enter(Bounds::new(Included(key.as_ref()), Unbounded), true)
+    fn seek(&mut self, key: &[u8]) -> Result<bool> {
+        self.enter(Bounds::new(Included(key), Unbounded), true)
     }
 
-    /// Goes to the last key at or before `key`.
-    pub fn seek_for_prev(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.enter(Bounds::new(Unbounded, Included(key.as_ref())), false)
+    fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool> {
+        self.enter(Bounds::new(Unbounded, Included(key)), false)
     }
 
-    /// Goes to the next key.
-    pub fn next(&mut self) -> Result<bool> {
+    fn next(&mut self) -> Result<bool> {
         self.step(true)
     }
 
-    /// Goes to the previous key.
-    pub fn prev(&mut self) -> Result<bool> {
+    fn prev(&mut self) -> Result<bool> {
         self.step(false)
     }
 
-    /// Whether the cursor stands on an entry.
-    pub fn valid(&self) -> bool {
+    fn valid(&self) -> bool {
         self.current.is_some()
     }
 
-    /// The current key. Empty if the cursor stands on no entry.
-    pub fn key(&self) -> &[u8] {
+    fn key(&self) -> &[u8] {
         self.current.as_ref().map_or(&[], |(key, _)| key)
     }
 
-    /// The current value. Empty if the cursor stands on no entry.
-    pub fn value(&self) -> &[u8] {
+    fn value(&self) -> &[u8] {
         self.current.as_ref().map_or(&[], |(_, value)| &value.bytes)
     }
 
-    /// The value as a [`Slice`] that outlives the next move.
-    pub fn value_slice(&self) -> Slice {
+    fn value_slice(&self) -> Slice {
         self.current.as_ref().map(|(_, value)| value.bytes.clone()).unwrap_or_default()
     }
 
-    /// When the current entry expires. `None` if it does not, or if the cursor stands on no entry.
-    pub fn expires_at(&self) -> Option<SystemTime> {
+    fn expires_at(&self) -> Option<SystemTime> {
         let (_, value) = self.current.clone()?;
         self.keyspace.with_expiry(value).1
-    }
-}
-
-impl fmt::Debug for TransactionCursor<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TransactionCursor")
-            .field("key", &self.current.as_ref().map(|(key, _)| key))
-            .finish_non_exhaustive()
     }
 }

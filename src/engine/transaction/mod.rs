@@ -18,6 +18,7 @@ mod reads;
 pub(crate) mod retry;
 mod writes;
 
+pub(crate) use cursor::InTransaction;
 pub use cursor::TransactionCursor;
 pub use options::{Isolation, TransactionOptions};
 pub use range::TransactionRange;

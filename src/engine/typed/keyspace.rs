@@ -219,7 +219,7 @@ impl<K: Key, V: Value + ?Sized, S: Readable> Typed<K, V, S> {
     }
 
     /// A cursor over all pairs. It has no position yet.
-    pub fn cursor(&self) -> Result<TypedCursor<K, V, S::Cursor<'_>>> {
+    pub fn cursor(&self) -> Result<TypedCursor<K, V, S::Position<'_>>> {
         Ok(TypedCursor(self.0.cursor()?, PhantomData))
     }
 

@@ -3,8 +3,8 @@
 use super::key::{self, AsKey, Key, KeyWriter};
 use super::value::Value;
 use crate::error::{Error, Result};
-use crate::read::{Cursor, Range};
-use crate::scope::{Pages, Seek};
+use crate::read::{Cursor, Position, Range, Stored};
+use crate::scope::Pages;
 use esker_table::Slice;
 use std::fmt;
 use std::marker::PhantomData;
@@ -83,10 +83,10 @@ impl<K, V: ?Sized, R: fmt::Debug> fmt::Debug for Pairs<K, V, R> {
 
 /// A position among the keys, which moves like a [`Cursor`] and has its errors. It decodes only what you ask
 /// for.
-pub struct TypedCursor<K, V: ?Sized, C = Cursor>(pub(super) C, pub(super) Types<K, V>);
+pub struct TypedCursor<K, V: ?Sized, P = Stored>(pub(super) Cursor<P>, pub(super) Types<K, V>);
 
 #[allow(clippy::missing_errors_doc, clippy::should_implement_trait)]
-impl<K: Key, V: Value + ?Sized, C: Seek> TypedCursor<K, V, C> {
+impl<K: Key, V: Value + ?Sized, P: Position> TypedCursor<K, V, P> {
     /// Goes to the first key.
     pub fn seek_first(&mut self) -> Result<bool> {
         self.0.seek_first()
@@ -128,12 +128,12 @@ impl<K: Key, V: Value + ?Sized, C: Seek> TypedCursor<K, V, C> {
     }
 
     /// The cursor over the bytes, which also knows when the entry expires.
-    pub fn raw(&self) -> &C {
+    pub fn raw(&self) -> &Cursor<P> {
         &self.0
     }
 }
 
-impl<K, V: ?Sized, C: fmt::Debug> fmt::Debug for TypedCursor<K, V, C> {
+impl<K, V: ?Sized, P: Position> fmt::Debug for TypedCursor<K, V, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }

@@ -2,9 +2,9 @@
 
 use super::{Contents, builder, contents, restored, write_day};
 use esker::env::Env;
-use esker::layers::ClusterBackup;
+use esker::layers::{BackupSource, ClusterBackup};
 use esker::testing::SimEnv;
-use esker::tools::{BackupSource, Backups, Bucket};
+use esker::tools::{Backups, Bucket};
 use esker::{Db, Error};
 use esker_tests::bucket::{SimBucket, Weather};
 use std::path::Path;

@@ -5,7 +5,7 @@ use esker::env::Env;
 use esker::operator::Counter;
 use esker::options::CompactionStrategy;
 use esker::testing::SimEnv;
-use esker::{Atomic, Db, Error, KeyspaceOptions, Readable, scope::Seek};
+use esker::{Atomic, Db, Error, KeyspaceOptions, Readable};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 

@@ -3,7 +3,7 @@
 use super::model::{Footprint, Found, KEYS, State, Write, key};
 use super::{Open, World};
 use esker::layers::random::Random;
-use esker::{Readable, Typed, env::Env, scope::Seek};
+use esker::{Readable, Typed, env::Env};
 use std::collections::VecDeque;
 use std::time::SystemTime;
 

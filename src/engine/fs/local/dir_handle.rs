@@ -152,11 +152,7 @@ impl Env for DirHandleEnv {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        Ok(Arc::new(Positioned::new(self.open_file(path, OFlags::RDONLY)?, false)?))
-    }
-
-    fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        Ok(Arc::new(Positioned::new(self.open_file(path, OFlags::RDONLY)?, true)?))
+        Ok(Arc::new(Positioned::new(self.open_file(path, OFlags::RDONLY)?)?))
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
@@ -357,7 +353,6 @@ mod tests {
             assert_eq!(fs::read(first.join("lost/and/found/b")).unwrap(), b"con");
             assert_eq!(env.file_len(&dir.join("b")).unwrap(), 3);
             assert_eq!(env.open(&dir.join("b")).unwrap().read(0, 3).unwrap(), b"con");
-            assert_eq!(env.open_hurried(&dir.join("b")).unwrap().read(1, 2).unwrap(), b"on");
             assert_eq!(env.map(&dir.join("b"), 2).unwrap().read(0, 2).unwrap(), b"co");
             let mut names = env.read_dir(&dir).unwrap();
             names.sort_unstable();

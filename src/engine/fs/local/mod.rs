@@ -54,11 +54,7 @@ impl Env for LocalEnv {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        Ok(Arc::new(Positioned::new(File::open(path)?, false)?))
-    }
-
-    fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        Ok(Arc::new(Positioned::new(File::open(path)?, true)?))
+        Ok(Arc::new(Positioned::new(File::open(path)?)?))
     }
 
     #[cfg(target_os = "linux")]

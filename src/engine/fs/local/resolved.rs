@@ -46,9 +46,6 @@ impl Env for ResolvedEnv {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
         LocalEnv.open(&self.at(path))
     }
-    fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        LocalEnv.open_hurried(&self.at(path))
-    }
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
         LocalEnv.map(&self.at(path), len)
     }

@@ -8,7 +8,7 @@ use crate::cli::cluster::login::Login;
 use crate::cli::cluster::remote::{Refusal, Remote, in_parallel};
 use crate::cli::failure::Failure;
 use crate::cli::output::say;
-use esker::tools::BackupSource;
+use esker::layers::BackupSource;
 use esker_cluster::{ClusterState, NodeId};
 use indicatif::ProgressBar;
 use std::collections::HashMap;
