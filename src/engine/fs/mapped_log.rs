@@ -232,15 +232,20 @@ impl AppendState {
 
 impl ReadyPages for MappedLog {
     fn lease(&self) -> bool {
-        let map = &mut *std_lock(&self.beyond);
-        let end = &mut *std_lock(&self.end);
+        let mut end = std_lock(&self.end);
         if end.is_plain || !end.is_seldom_synced() {
             return false;
         }
-        if end.ready_bytes() < LONG_RECORD && end.make_ready(&self.file, map).is_err() {
-            end.is_plain = true;
-            end.window = None;
+        if end.ready_bytes() < LONG_RECORD {
+            drop(end);
+            let mut map = std_lock(&self.beyond);
+            end = std_lock(&self.end);
+            if end.make_ready(&self.file, &mut map).is_err() {
+                end.is_plain = true;
+                end.window = None;
+            }
         }
+        let end = &mut *end;
         let Some(window) = &mut end.window else { return false };
         end.is_leased = true;
         self.origin.store(window.base.get_mut().wrapping_sub(window.start as usize), Ordering::Release);

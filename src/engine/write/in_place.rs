@@ -7,7 +7,7 @@
 //! records follow that.
 //!
 //! A record that is long, packed or does not fit goes [through the buffer](super::write_through), and ends
-//! the lease. The next write of a short record begins another.
+//! the lease. If the buffer is short, the next lease begins at once, and puts the buffer in place.
 //!
 //! One rule keeps the two ways apart: whoever uses the segment's file or its length first ends the lease.
 //! That waits for the places which are not filled yet, and brings the length of the segment up to date.
@@ -30,6 +30,15 @@ pub(super) fn must_prepare(written: &Range<u64>) -> bool {
     written.start / PREPARE_EVERY != written.end / PREPARE_EVERY
 }
 
+impl LogWriter {
+    /// Whether writes of so many bytes suit the pages, and the file offers a lease of them.
+    #[inline]
+    pub(super) fn offers_lease_for(&self, bytes: u64) -> bool {
+        (1..LONG_RECORD as u64).contains(&bytes)
+            && self.segment.ready_pages().is_some_and(|pages| pages.lease())
+    }
+}
+
 impl Committer {
     /// Takes the writer's lock, and ends the lease.
     pub(super) fn lock_writer<'a>(
@@ -41,23 +50,17 @@ impl Committer {
         writer
     }
 
-    /// Follows a successful write of the buffer, which began at `before`. Begins a lease if one is due.
+    /// Follows a successful write of the buffer, which began at `before`. Begins a lease if the file offers
+    /// one.
     #[inline]
     pub(super) fn lease_if_due(&self, writer: &mut LogWriter, before: Lsn) {
-        if self.is_lease_due(writer, before) {
+        if writer.offers_lease_for(self.log.written.load(Ordering::Relaxed) - before) {
             self.begin_lease(writer, &mut self.state.lock().log);
         }
     }
 
-    /// Whether a lease should follow the write of the buffer that began at `before`, and the file offers one.
-    #[inline]
-    pub(super) fn is_lease_due(&self, writer: &LogWriter, before: Lsn) -> bool {
-        let bytes = self.log.written.load(Ordering::Relaxed) - before;
-        (1..LONG_RECORD as u64).contains(&bytes)
-            && writer.segment.ready_pages().is_some_and(|pages| pages.lease())
-    }
-
-    /// Begins a lease that is due, unless the buffer has more than its pages take.
+    /// Begins a lease that the file has offered, and puts the buffer in place. Does nothing if the buffer has
+    /// more than the pages take.
     pub(super) fn begin_lease(&self, writer: &mut LogWriter, buffer: &mut LogBuffer) {
         if let Some(bytes) = writer.lease.as_ref().and_then(|lease| buffer.begin_lease(lease)) {
             writer.is_leased = true;

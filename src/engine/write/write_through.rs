@@ -60,21 +60,21 @@ impl Committer {
             if until == Until::Visible {
                 append(buffer);
             } else {
-                logged.to_prepare = self.write_through(buffer, append, packed.is_some())?;
+                logged.to_prepare = self.write_through(buffer, append)?;
             }
         }
         buffer.note_commit(logged.start, first_seqno + u64::from(ops.count()) - 1);
         Ok(logged)
     }
 
-    /// Writes the buffer with the record that `append` adds to it. After an error, the buffer lacks that
-    /// record. Returns the segment if its next pages should be prepared.
+    /// Writes the buffer with the record that `append` adds to it: in place if a lease can begin, and else by
+    /// one system call. After an error, the buffer lacks that record. Returns the segment if its next pages
+    /// should be prepared.
     #[inline(never)]
     fn write_through(
         &self,
         buffer: &mut LogBuffer,
         append: impl FnOnce(&mut LogBuffer),
-        is_packed: bool,
     ) -> Result<Option<Arc<Segment>>, NotLogged<'_>> {
         let writer = self.log.writer.as_ref().filter(|_| buffer.closed.is_empty());
         let mut writer = writer.ok_or(NotLogged::NoFile)?.try_lock().ok_or(NotLogged::WriterBusy)?;
@@ -85,16 +85,17 @@ impl Committer {
         }
         let (before, mark) = (self.log.written.load(Ordering::Relaxed), buffer.mark_end());
         append(buffer);
-        if let Err(error) = writer.segment.append(&mut buffer.records) {
-            buffer.take_back(mark, || self.store.versions.new_file_number());
-            return Err(NotLogged::Failed(writer, error));
-        }
-        self.count_written(buffer.records.len());
-        clear_for_reuse(&mut buffer.records);
-        self.log.written.store(buffer.appended, Ordering::Release);
-        // The next record is probably packed too, and would only overwrite the zeros of a lease.
-        if !is_packed && self.is_lease_due(&writer, before) {
+        if writer.offers_lease_for(buffer.records.len() as u64) {
             self.begin_lease(&mut writer, buffer);
+        }
+        if !writer.is_leased {
+            if let Err(error) = writer.segment.append(&mut buffer.records) {
+                buffer.take_back(mark, || self.store.versions.new_file_number());
+                return Err(NotLogged::Failed(writer, error));
+            }
+            self.count_written(buffer.records.len());
+            clear_for_reuse(&mut buffer.records);
+            self.log.written.store(buffer.appended, Ordering::Release);
         }
         Ok(must_prepare(&(before..buffer.appended)).then(|| writer.segment.clone()))
     }
