@@ -16,10 +16,9 @@ use crate::error::{Error, Result};
 use crate::fs::filename::{BYPASSED, CHANGES, FileName, KEY_FILES};
 use crate::fs::{Background, DirLock, Env, HeldFile, LockMode, Opened, TableQuota, WritableFile};
 use crate::options::TableIo;
-use crate::sorted::FlatMap;
 use crate::sync::std_lock;
 use esker_table::ByteSource;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -34,7 +33,7 @@ pub(crate) struct Image {
     io: TableIo,
     listing: Mutex<Arc<Listing>>,
     /// The tables of the listing, and those of earlier ones until they are [released](Image::keep_only).
-    tables: Mutex<FlatMap<u64, Arc<HeldFile>>>,
+    tables: Mutex<BTreeMap<u64, Arc<HeldFile>>>,
 }
 
 impl Image {
@@ -127,6 +126,10 @@ fn is_changing(name: &str) -> bool {
 impl Env for Image {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
         self.opened(path, |env, path| env.open(path))
+    }
+
+    fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
+        self.opened(path, |env, path| env.open_hurried(path))
     }
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {

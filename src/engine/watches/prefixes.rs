@@ -4,7 +4,6 @@ use super::queue::{CopiedOp, OP_BYTES, Queue, Watch};
 use crate::batch::{Op, Ops};
 use crate::manifest::KeyspaceId;
 use crate::metrics::step;
-use crate::sorted::FlatMap;
 use crate::sync::Condvar;
 use crate::wal::LogPlace;
 use esker_table::{SeqNo, Slice};
@@ -17,8 +16,8 @@ use std::sync::atomic::AtomicU64;
 /// The watches of a store. Belongs to the commit state.
 #[derive(Default)]
 pub(crate) struct Watches {
-    queues: FlatMap<u64, Queue>,
-    by_prefix: FlatMap<KeyspaceId, Prefixes>,
+    queues: BTreeMap<u64, Queue>,
+    by_prefix: BTreeMap<KeyspaceId, Prefixes>,
     last_id: u64,
 }
 

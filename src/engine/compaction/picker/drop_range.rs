@@ -2,7 +2,7 @@
 
 use super::{TableSpan, by_age, is_older};
 use crate::manifest::{FileMeta, Version};
-use crate::sorted::FlatMap;
+use std::collections::BTreeMap;
 
 /// Returns the levels and numbers of the tables below L0 whose keys are all `inside` of a range, as far as
 /// each key then keeps its value or loses it whole. So a table that stays keeps the newer tables that overlap
@@ -13,7 +13,7 @@ pub(crate) fn tables_within(
     has_operands: bool,
     inside: impl Fn(&[u8]) -> bool,
 ) -> Vec<(usize, u64)> {
-    let mut going = FlatMap::new();
+    let mut going = BTreeMap::new();
     let mut staying: Vec<((usize, u64), &FileMeta)> = Vec::new();
     for (level, run) in by_age(version) {
         for table in &run.tables {

@@ -5,7 +5,6 @@
 use super::bucket::{Bucket, BucketEntry};
 use super::generations::Backups;
 use super::pool::FILES;
-use crate::sorted::FlatMap;
 use crate::sync::std_lock;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,7 +21,7 @@ impl Backups {
     #[must_use]
     pub fn with_spool(mut self, file: File, max_bytes: u64) -> Backups {
         if let Some(bucket) = self.storage.place.bucket.take() {
-            let spool = Mutex::new(Spool { file, free: 0..max_bytes, parts: FlatMap::new() });
+            let spool = Mutex::new(Spool { file, free: 0..max_bytes, parts: BTreeMap::new() });
             self.storage.place.bucket = Some(Arc::new(Spooled { bucket, spool }));
         }
         self
@@ -35,7 +34,7 @@ struct Spool {
     /// The part of the file that may still be written.
     free: Range<u64>,
     /// Where each download lies in the file, by its object and its offset in that.
-    parts: FlatMap<String, BTreeMap<u64, Range<u64>>>,
+    parts: BTreeMap<String, BTreeMap<u64, Range<u64>>>,
 }
 
 impl Spool {
