@@ -1,14 +1,15 @@
 //! The options of the store and of keyspaces.
 
 mod chosen;
+pub(crate) mod fifo_tables;
 mod keyspace;
 
 pub(crate) use chosen::Chosen;
+pub(crate) use fifo_tables::FifoTables;
 pub use keyspace::{KeyspaceOptions, OptionValues};
 
 pub use esker_table::codec::Compression;
 use std::fmt;
-use std::time::Duration;
 
 /// What an acknowledged write survives.
 ///
@@ -100,10 +101,10 @@ pub enum CompactionStrategy {
         /// the oldest run's size. Applies only if there are at least `runs` runs. Default 200.
         max_space_amp_percent: u64,
     },
-    /// Tables are not compacted, unless 32 tiny ones follow each other, or [`FifoTables`] asks for it.
-    /// The oldest are dropped when the total size is too large, or when all entries of
-    /// a table are older than the keyspace's [time to live](KeyspaceOptions::ttl). A table of which much has
-    /// [expired](crate::Keyspace::put_expiring) is rewritten by itself first. For caches and time series.
+    /// Tables are not compacted, unless 32 tiny ones follow each other. The oldest are dropped when the total
+    /// size is too large, or when all entries of a table are older than the keyspace's [time to
+    /// live](KeyspaceOptions::ttl). A table of which much has [expired](crate::Keyspace::put_expiring) is
+    /// rewritten by itself first. For caches and time series.
     Fifo {
         /// The size of the tables in bytes above which the oldest entries are removed. At least three
         /// quarters of it stay, so one very long value can keep the keyspace above it. If dropping a whole
@@ -144,31 +145,6 @@ impl fmt::Display for CompactionStrategy {
             CompactionStrategy::Fifo { max_bytes } => write!(f, "fifo max_bytes={max_bytes}"),
         }
     }
-}
-
-/// Further rules for the tables of a keyspace with [`CompactionStrategy::Fifo`], as RocksDB has them. The
-/// default has none.
-///
-/// ```
-/// use esker::{KeyspaceOptions, options::{CompactionStrategy, FifoTables}};
-/// let a_day = FifoTables { max_age: Some(std::time::Duration::from_secs(86_400)), ..FifoTables::default() };
-/// let events = KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 1 << 30 }).fifo_tables(a_day);
-/// ```
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FifoTables {
-    /// A table that was written longer ago is dropped, at the latest after the next flush or manual
-    /// compaction. Unlike with a [time to live](KeyspaceOptions::ttl), its entries can be read until then.
-    /// The age is by the system clock, and begins again with each compaction.
-    pub max_age: Option<Duration>,
-    /// This many small runs in a row are compacted, so that overwritten values take no part of the limit.
-    /// Less than 3 counts as 3. The limit waits for that, unless the keyspace is above twice the limit, and
-    /// above it by more than so many small runs.
-    pub small_runs: usize,
-    /// A run is small if it has fewer bytes than this.
-    pub small_bytes: u64,
-    /// Whether small runs stay as they are unless a compaction may make room: until the keyspace has half of
-    /// its limit, and while its keys only ascend.
-    pub only_for_room: bool,
 }
 
 /// An option with one value for each LSM level. The last value applies to all deeper levels.

@@ -102,7 +102,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/layers", "assembly builder conditions db kept_files keyspace options pool view"),
     ("src/engine/maintenance", "compactions damaged keys scrubbing"),
     ("src/engine/operator", "built_in operands"),
-    ("src/engine/options", "chosen < keyspace"),
+    ("src/engine/options", "chosen fifo_tables < keyspace"),
     (
         "src/engine/read",
         "bounds key_head point position spare toll < chain_cache key_range level_cursor ttl_buckets < read_state source < get \

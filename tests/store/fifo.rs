@@ -1,7 +1,8 @@
 //! A FIFO limit keeps the newest entries, and at least three quarters of its size.
 
 use super::{key, noise, ordered_key};
-use esker::options::{ByLevel, CompactionStrategy, Compression, FifoTables};
+use esker::layers::FifoTables;
+use esker::options::{ByLevel, CompactionStrategy, Compression, TableIo};
 use esker::testing::SimEnv;
 use esker::{Db, KeyspaceOptions};
 use std::sync::Arc;
@@ -67,6 +68,19 @@ fn entries_that_compress_unequally_do_not_mislead_the_limit() {
             db.put(key(i), if noisy.contains(&i) { noise(i, 400) } else { vec![0; 2000] }).unwrap();
         }
         check(&db, (0..5200).map(key));
+    }
+}
+
+/// Tables that are read by pread compress whole blocks, and others each value by itself.
+#[test]
+fn a_trim_is_measured_as_it_is_written() {
+    for table_io in [TableIo::Mmap, TableIo::Pread] {
+        let builder = Db::builder().env(Arc::new(SimEnv::new())).table_io(table_io);
+        let db = builder.keyspace_defaults(limited()).open("/db").unwrap();
+        // Few, old values take most of the space. Each of the others is like its neighbours, and no other.
+        let value = |i| if i < 1000 { noise(i, 400) } else { noise(i / 8, 400) };
+        (0..4000).for_each(|i| db.put(ordered_key(i), value(i)).unwrap());
+        check(&db, (0..4000).map(ordered_key));
     }
 }
 

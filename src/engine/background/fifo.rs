@@ -157,15 +157,18 @@ impl Trimmer<'_> {
         let too_much = final_size - (self.max_bytes - self.max_bytes / HEADROOM);
         // A trim counts the bytes that entries have now.
         let mut bytes = (u128::from(too_much) * u128::from(self.size) / u128::from(final_size)) as u64;
+        let mut is_first = true;
         loop {
             let trim = Trim::find(&self.context, &self.keyspace.version(), bytes)?;
             let tables = trim.tables(&self.keyspace.version());
             let Some(entries) = self.too_many(trim.clone(), &tables)? else {
                 return self.apply(trim, tables);
             };
-            if entries <= 1 || bytes <= 1 {
+            let shrinks_enough = is_first && self.too_many(Trim::default(), &tables)?.is_some();
+            if shrinks_enough || entries <= 1 || bytes <= 1 {
                 return self.apply(Trim::default(), tables);
             }
+            is_first = false;
             bytes /= 2;
         }
     }
@@ -176,11 +179,12 @@ impl Trimmer<'_> {
         let affected = tables.iter().map(|table| self.final_size_of(table)).sum();
         let mut left = self.final_size.saturating_sub(affected);
         let mut removed = 0;
+        let is_copy = trim.is_empty();
         for table in tables {
             if left >= least {
                 break;
             }
-            if !trim.reaches(&table.meta) {
+            if !is_copy && !trim.reaches(&table.meta) {
                 left += self.final_size_of(table);
                 continue;
             }

@@ -71,7 +71,7 @@ use crate::manifest::{AddedFile, Ages, KeyspaceEdit, KeyspaceId, KeyspaceRecord,
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::tables::{FormatRegistry, NewFiles, TableCache};
 use crate::value_tables::{NewValues, OldValues, ValueTables, value_compression};
-use esker_table::SeqNo;
+use esker_table::{SeqNo, TableFormat};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -134,8 +134,20 @@ impl JobContext<'_> {
         files
     }
 
+    /// The format of new tables. Falls back to `block` if the configured one cannot store merge operands or
+    /// expiries and the job may write some. `expire` returns whether any entry has an expiry.
+    fn format_for(&self, level: usize, expire: impl FnOnce() -> bool) -> Result<&Arc<dyn TableFormat>> {
+        let format = self.registry.by_name(self.options.format.at(level))?;
+        if !format.capabilities().all_kinds && (self.record.merge_operator.is_some() || expire()) {
+            return self.registry.by_name("block");
+        }
+        Ok(format)
+    }
+
     fn write_options(&self, level: usize) -> esker_table::WriteOptions {
         esker_table::WriteOptions::default()
+            // If tables are read by pread, most blocks should lie within one page of the page cache.
+            .with_fit_pages(self.tables.read_mode().is_pread())
             .with_compression(*self.options.compression.at(level))
             .with_filter_bits(*self.options.filter_bits.at(level))
             .with_block_size(self.options.block_bytes)

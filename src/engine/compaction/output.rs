@@ -24,7 +24,7 @@ use crate::tables::{NewFiles, NewTable};
 use crate::value_tables::{LONG, NewValues, OldValues};
 use crate::wal::ValueSegment;
 use esker_table::range_tombstone::Fragment;
-use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, Trailer, WriteOptions};
+use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, Trailer};
 use std::sync::Arc;
 
 /// The table's size estimate is refreshed from the writer each time this many bytes have been added.
@@ -41,7 +41,6 @@ pub(crate) struct Outputs<'a> {
     /// table.
     run: Option<u64>,
     format: Arc<dyn TableFormat>,
-    options: WriteOptions,
     splitter: Splitter<'a>,
     tombstones: Fragments,
     /// The index in `tombstones` of the first fragment that does not begin before the current key.
@@ -97,13 +96,11 @@ impl<'a> Outputs<'a> {
         tombstones: Fragments,
     ) -> Result<Outputs<'a>> {
         let format = context.registry.by_name(context.options.format.at(level))?.clone();
-        let options = context.write_options(level);
         Ok(Outputs {
             context,
             level,
             run,
             format,
-            options,
             splitter,
             tombstones,
             fragment: 0,
@@ -122,13 +119,9 @@ impl<'a> Outputs<'a> {
         })
     }
 
-    /// Falls back to the `block` format if the configured format cannot store merge operands or expiries and
-    /// the job may write some. `expire` returns whether any entry has an expiry.
+    /// Chooses a [format](JobContext::format_for) that can store the entries.
     pub(crate) fn for_entries_that(mut self, expire: impl FnOnce() -> bool) -> Result<Outputs<'a>> {
-        if !self.format.capabilities().all_kinds && (self.context.record.merge_operator.is_some() || expire())
-        {
-            self.format = self.context.registry.by_name("block")?.clone();
-        }
+        self.format = self.context.format_for(self.level, expire)?.clone();
         Ok(self)
     }
 
@@ -366,9 +359,7 @@ impl<'a> Outputs<'a> {
     fn open(&mut self) -> Result<&mut TableInProgress<'a>> {
         let context = self.context;
         if self.current.is_none() {
-            // If tables are read by pread, most blocks should lie within one page of the page cache.
-            self.options.fit_pages = context.tables.read_mode().is_pread();
-            let table = self.files.create(&*self.format, &self.options)?;
+            let table = self.files.create(&*self.format, &context.write_options(self.level))?;
             let factory = context.options.collector.as_ref();
             let collector =
                 factory.and_then(|by| context.panics.call("the collector", None, || by.collector()));

@@ -196,22 +196,18 @@ impl Trim {
         mut value_of: impl FnMut(&[u8], SeqNo, ValuePlace) -> Result<Slice>,
     ) -> Result<Measured> {
         let failed = |error| Error::table(&context.tables.path(meta.number), error);
-        let mut format = context.registry.by_name(context.options.format.at(*level))?;
-        let may_have_all_kinds = context.record.merge_operator.is_some() || meta.half_expired_at.is_some();
-        if may_have_all_kinds && !format.capabilities().all_kinds {
-            format = context.registry.by_name("block")?;
-        }
+        let format = context.format_for(*level, || meta.half_expired_at.is_some())?;
         let mut writer =
             format.writer(Box::new(std::io::sink()), &context.write_options(*level)).map_err(failed)?;
         let scale = self.scales.get(&meta.number).copied().unwrap_or(1.0);
         let mut removed = 0;
         let stays_as_it_is = meta.pointers.is_empty();
-        let mut tombstone_bytes = 0;
+        let mut kept_tombstones = Vec::new();
         for tombstone in tombstones(context, meta)?.iter() {
             if self.takes(Item::tombstone(&tombstone), scale) {
                 removed += 1;
-            } else if stays_as_it_is {
-                tombstone_bytes += (tombstone.start.len() + tombstone.end.len()) as u64;
+            } else if stays_as_it_is && format.capabilities().range_tombstones {
+                kept_tombstones.push(tombstone);
             }
         }
         let mut last_key = None;
@@ -232,9 +228,12 @@ impl Trim {
             let (kind, stored) = Entry::lasting(value.as_deref().unwrap_or(stored)).encode();
             writer.add(key, Trailer::new(trailer.seqno(), kind), &stored).map_err(failed)
         })?;
+        for tombstone in Fragments::new(kept_tombstones).iter() {
+            writer.add_range_tombstone(&tombstone).map_err(failed)?;
+        }
         let summary = writer.finish(Vec::new()).map_err(failed)?;
         let bytes = if summary.properties.is_empty() { 0 } else { summary.file_size };
-        Ok(Measured { bytes: bytes + tombstone_bytes, removed })
+        Ok(Measured { bytes, removed })
     }
 }
 

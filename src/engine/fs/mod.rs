@@ -128,8 +128,8 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Any error of the operating system. The file may then end with a part of the bytes.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
 
-    /// Does work that later appends would otherwise do. It may run during any other call. A log calls it
-    /// every few KiB, while other threads can append. The default does nothing.
+    /// Makes more pages ready for the current lease. It may run during any other call. A log calls it every
+    /// few KiB, while other threads can write. The default does nothing.
     #[doc(hidden)]
     fn prepare(&self) {}
 

@@ -128,10 +128,6 @@ impl Env for Image {
         self.opened(path, |env, path| env.open(path))
     }
 
-    fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        self.opened(path, |env, path| env.open_hurried(path))
-    }
-
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
         self.held(path)
             .filter(|held| held.len == len)

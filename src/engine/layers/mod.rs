@@ -19,6 +19,7 @@ pub use crate::fork::Origin;
 pub use crate::fs::TableQuota;
 pub use crate::fs::filename::{NEW_STORE, is_store_file};
 pub use crate::hook::{Collector, CollectorFactory, EntryCount, Fold, Folded, Shadow};
+pub use crate::options::fifo_tables::FifoTables;
 pub use crate::store::directory::store_files_among;
 pub use crate::tools::backup::cluster::ClusterBackup;
 pub use crate::tools::backup::digest::BackupSource;

@@ -22,13 +22,12 @@ use crate::fs::filename::{FileName, KEPT_LOG};
 use crate::fs::{self, Env};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::StoreState;
-use crate::sorted::FlatMap;
 use crate::wal;
 use crate::watches::Watch;
 use crate::write::committer::Committer;
 use esker_table::SeqNo;
 use ledger::{Ledger, Mark};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -61,7 +60,7 @@ pub(crate) struct Retention {
     /// in the ledger as long as the next recovery could still find the edit in the MANIFEST.
     in_doubt: BTreeSet<SeqNo>,
     /// The open feeds, by their ids. A feed that is missing here has exceeded `feed_bytes`.
-    pub(crate) feeds: FlatMap<u64, FeedHold>,
+    pub(crate) feeds: BTreeMap<u64, FeedHold>,
     next_feed: u64,
     /// The most bytes in [`KEPT_LOG`] that only feeds need, besides the newest segment. `None` for no limit.
     pub(crate) feed_bytes: Option<u64>,
@@ -100,7 +99,7 @@ impl Retention {
             oldest: ledger.anchors().map(|anchor| anchor.segment).min().unwrap_or(u64::MAX),
             ledger,
             in_doubt: BTreeSet::new(),
-            feeds: FlatMap::new(),
+            feeds: BTreeMap::new(),
             next_feed: 0,
             feed_bytes: None,
             is_writing: false,

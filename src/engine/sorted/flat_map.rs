@@ -7,7 +7,8 @@ use std::ops::Index;
 /// An ordered map whose methods are those of `BTreeMap`.
 ///
 /// An insertion or removal moves all later entries. So it suits keys that come in ascending order, or of
-/// which there are at most some ten thousand, such as keyspaces. It does not suit a user's keys.
+/// which there are at most some ten thousand, such as keyspaces. It does not suit a user's keys, or
+/// handles, of which a program may open any number.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct FlatMap<K, V> {
     /// In ascending order of their keys, which are distinct.

@@ -11,7 +11,7 @@ use crate::manifest::{AddedFile, FileGuard, FileMeta, KeyspaceEdit, Pointers};
 use crate::salvage::{Candidate, DamagedTable, Entry, Scratch, Sorted};
 use crate::sorted::FlatMap;
 use esker_table::{Slice, Trailer};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(crate) struct ValueRepair {
 impl ValueRepair {
     /// Takes the value tables out of `candidates`. `known` are the tables that the MANIFEST lists.
     pub(crate) fn take_from<'k>(
-        candidates: &mut FlatMap<u64, Candidate>,
+        candidates: &mut BTreeMap<u64, Candidate>,
         known: impl Iterator<Item = &'k Arc<FileMeta>>,
         dir: &Path,
         now: u64,

@@ -149,6 +149,12 @@ pub(super) fn rate(text: &str, least: u64) -> Result<u64, InvalidValue> {
 pub(crate) fn duration(text: &str) -> Result<Duration, InvalidValue> {
     let bad = || format!("`{text}` is not a time; write one like 500ms, 5s, 2m or 1m30s");
     let mut plain = text.trim().to_ascii_lowercase().replace('_', "");
+    // The library would read `1 30m` as 130 minutes.
+    let is_digit = |c: char| c.is_ascii_digit();
+    let words: Vec<&str> = plain.split_whitespace().collect();
+    if words.windows(2).any(|pair| pair[0].ends_with(is_digit) && pair[1].starts_with(is_digit)) {
+        return Err(bad());
+    }
     if plain.parse::<f64>().is_ok() {
         plain.push('s');
     }
@@ -274,7 +280,9 @@ mod tests {
             let time = Duration::from_millis(millis);
             assert_eq!(duration(&show_duration(time)), Ok(time));
         }
-        for bad in ["", "0", "5 parsecs", "-1s", "99999999999h", "s", "1m30", "0.1ms", "1..5s", "1,5s"] {
+        for bad in
+            ["", "0", "5 parsecs", "-1s", "99999999999h", "s", "1m30", "1 30m", "0.1ms", "1..5s", "1,5s"]
+        {
             assert!(duration(bad).is_err(), "{bad}");
         }
         for name in ["ANY", "ONE", "QUORUM", "LOCAL_QUORUM", "3"] {

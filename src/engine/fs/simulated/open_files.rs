@@ -64,8 +64,8 @@ impl WritableFile for SimFile {
         let makes_room = self.makes_room.load(Ordering::Relaxed);
         match fault {
             None if makes_room => state.disk.append_with_room(self.id, bytes),
-            // A process that dies while it copies into a map leaves a part of the record. A system call would
-            // leave all of it.
+            // This stands for a record in place too, of which a process that dies leaves a part. A system
+            // call would leave all of it.
             Some(Fault::Stop) if makes_room && file.has_records() => {
                 state.disk.append_with_room(self.id, half)
             }

@@ -31,7 +31,6 @@ use crate::key_file;
 use crate::manifest::{self, KeyspaceRecord, StoreState, VersionEdit, VersionSet};
 use crate::options::Recovery;
 use crate::salvage::{Candidate, Scratch};
-use crate::sorted::FlatMap;
 use crate::store::{Settings, directory, known_log};
 use crate::tables::FormatRegistry;
 use crate::value_tables::ValueRepair;
@@ -39,7 +38,7 @@ use crate::{Error, Result, wal};
 use esker_table::TableFormat;
 use knowledge::Knowledge;
 use log::OldLog;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -198,7 +197,7 @@ struct Repair<'a> {
     /// The state in the MANIFEST, if it correctly says where each table belongs.
     trusted: Option<StoreState>,
     /// The tables, except value tables.
-    candidates: FlatMap<u64, Candidate>,
+    candidates: BTreeMap<u64, Candidate>,
     values: ValueRepair,
     log: OldLog<'a>,
     scratch: Scratch,
@@ -233,7 +232,7 @@ impl<'a> Repair<'a> {
         if trusted.is_none() {
             known.note_marks(&names);
         }
-        let mut candidates = FlatMap::new();
+        let mut candidates = BTreeMap::new();
         for &name in &names {
             let (FileName::Table(number) | FileName::TableTmp(number)) = name else { continue };
             let wanted = match &trusted {

@@ -9,8 +9,7 @@ use std::ops::Range;
 
 impl Command {
     /// Creates a command. `arity` is the number of arguments, including the name. A negative number is a
-    /// minimum:
-    /// -2 means at least two.
+    /// minimum: -2 means at least two.
     pub const fn new(
         name: &'static str,
         arity: i64,
