@@ -4,7 +4,7 @@ use super::pool::Stored;
 use super::storage::Storage;
 use super::warning::RestoreWarning;
 use crate::error::Result;
-use crate::fs::filename::{CURRENT, PROGRAM_OPTIONS, is_key_file};
+use crate::fs::filename::{CURRENT, is_key_file};
 use crate::record::text::{TextFormat, numbers};
 use crate::sorted::FlatMap;
 use crate::store::descent::Parent;
@@ -193,26 +193,12 @@ impl Catalog {
     /// Writes the catalog to a directory, which completes the generation.
     pub(super) fn write(&self, storage: &Storage) -> Result<()> {
         let (dir, name) = (storage.path(GENERATIONS), file_name(self.generation.number));
-        self.format().write(&*storage.env, &dir, &name, self.lines())
+        FORMAT.write(&*storage.env, &dir, &name, self.lines())
     }
 
     /// The content of its file.
     pub(super) fn encode(&self) -> String {
-        self.format().encode(self.lines())
-    }
-
-    /// The oldest version that has its lines and files. Earlier releases would take those for damage.
-    fn format(&self) -> TextFormat {
-        let version = if self.pieces().any(|piece| piece.name == PROGRAM_OPTIONS) {
-            5
-        } else if self.generation.parent.is_some() || self.has_new_lifetimes {
-            4
-        } else if self.generation.is_encrypted || self.archive.is_some() {
-            3
-        } else {
-            2
-        };
-        TextFormat { version, ..FORMAT }
+        FORMAT.encode(self.lines())
     }
 
     fn lines(&self) -> Vec<String> {
