@@ -109,7 +109,7 @@ pub enum CompactionStrategy {
         /// The size of the tables in bytes above which the oldest entries are removed. At least three
         /// quarters of it stay, so one very long value can keep the keyspace above it. If dropping a whole
         /// table would take too much, or newer entries before older ones, the table is rewritten without its
-        /// oldest entries.
+        /// oldest entries. Overwritten and deleted entries count until their table goes.
         max_bytes: u64,
     },
 }

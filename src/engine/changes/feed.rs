@@ -12,13 +12,13 @@ use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::record::Record;
 use crate::retention::{Anchor, Epochs, FeedHold, Frontier, Marked, Retention, seqno_at};
-use crate::sorted::FlatMap;
 use crate::store::Core;
 use crate::wal::Follower;
 use crate::watches::Watch;
 use crate::write::Commit;
 use crate::write::committer::Committer;
 use esker_table::SeqNo;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ pub struct Changes {
     /// The reader knows of all such changes up to this sequence number. The greatest number once it knows
     /// that the keyspace was dropped.
     pub(super) reported: SeqNo,
-    pub(super) names: FlatMap<KeyspaceId, Arc<str>>,
+    pub(super) names: BTreeMap<KeyspaceId, Arc<str>>,
     /// Whether the feed has added its first record to the log index.
     has_begun: bool,
     /// Whether the iterator has returned an error.
@@ -180,7 +180,7 @@ impl Changes {
             watch: None,
             bypassed: 0,
             reported: 0,
-            names: FlatMap::new(),
+            names: BTreeMap::new(),
             has_begun: false,
             has_failed: false,
         }

@@ -22,8 +22,9 @@ use crate::error::Result;
 use crate::fs::Env;
 use crate::manifest::KeyspaceId;
 use crate::read::Bounds;
-use crate::sorted::{FlatMap, sort_by};
+use crate::sorted::sort_by;
 use esker_table::SeqNo;
+use std::collections::BTreeMap;
 use std::ops::Bound::Included;
 
 /// If a transaction has missed more keys in a keyspace than this, one note spans all of them. The same holds
@@ -35,7 +36,7 @@ const MAX_NOTES: usize = 256;
 
 /// Where committed transactions may have found values expired, and their instants.
 #[derive(Debug, Default)]
-pub(crate) struct ExpiryConflicts(FlatMap<KeyspaceId, Vec<(Bounds, u64)>>);
+pub(crate) struct ExpiryConflicts(BTreeMap<KeyspaceId, Vec<(Bounds, u64)>>);
 
 impl ExpiryConflicts {
     /// Leaves the notes of a transaction that commits, if another one may have an earlier instant.

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
 use crate::read::{Bounds, Cursor, ReadOptions};
-use crate::sorted::{FlatMap, sort_by_key};
+use crate::sorted::sort_by_key;
 use crate::store::Core;
 use crate::sync::std_lock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ impl<'a> NewSizes<'a> {
     /// in the ledger.
     pub(super) fn of(core: &Core, ledger: &Mutex<Ledger>, ops: &Ops<'a>) -> NewSizes<'a> {
         let mut changes = NewSizes::default();
-        let mut ranges: FlatMap<KeyspaceId, RangeMap<()>> = FlatMap::new();
+        let mut ranges: BTreeMap<KeyspaceId, RangeMap<()>> = BTreeMap::new();
         for (position, op) in ops.iter().enumerate() {
             if op.range_end().is_some() {
                 changes.forget_written(&op);

@@ -5,11 +5,10 @@ use super::Eviction;
 use super::parts::{KeyId, Parts};
 use crate::manifest::KeyspaceId;
 use crate::metrics::step;
-use crate::sorted::FlatMap;
 use crate::store::KeyOwner;
 use esker_table::SeqNo;
 use esker_table::random::Random;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 
 /// The approximate memory overhead of one key-value pair in the ledger and in a table, in bytes.
@@ -94,7 +93,7 @@ pub(super) struct Ledger {
     by_expiry: BTreeSet<(u64, KeyId)>,
     /// The writes to each keyspace, oldest first. Every key's newest write is here. Others stay until there
     /// are many of them.
-    by_age: FlatMap<KeyspaceId, VecDeque<(SeqNo, KeyId)>>,
+    by_age: BTreeMap<KeyspaceId, VecDeque<(SeqNo, KeyId)>>,
     /// The number of writes in `by_age`.
     writes: usize,
     /// The keys with a [`SMALL`] size that is partly guessed.

@@ -3,7 +3,7 @@
 use super::state::KeyspaceState;
 use crate::fork;
 use crate::manifest::KeyspaceId;
-use crate::sorted::FlatMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 /// The keyspaces of an open store.
@@ -13,8 +13,8 @@ pub(crate) struct Keyspaces(RwLock<KeyspaceMap>);
 /// The keyspaces by name and by id.
 #[derive(Debug, Default)]
 pub(crate) struct KeyspaceMap {
-    pub(crate) by_name: FlatMap<String, Arc<KeyspaceState>>,
-    pub(crate) by_id: FlatMap<KeyspaceId, Arc<KeyspaceState>>,
+    pub(crate) by_name: BTreeMap<String, Arc<KeyspaceState>>,
+    pub(crate) by_id: BTreeMap<KeyspaceId, Arc<KeyspaceState>>,
 }
 
 impl Keyspaces {

@@ -3,7 +3,6 @@
 
 use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
 use super::state::StoreState;
-use crate::sorted::FlatMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
@@ -13,13 +12,13 @@ pub(super) struct Replayed {
     state: StoreState,
     /// The tables of each changed keyspace, by number. Includes value tables that nothing points into any
     /// more.
-    tables: FlatMap<KeyspaceId, BTreeMap<u64, AddedFile>>,
+    tables: BTreeMap<KeyspaceId, BTreeMap<u64, AddedFile>>,
 }
 
 impl Replayed {
     /// Continues from the result of earlier edits.
     pub(super) fn after(state: StoreState) -> Replayed {
-        Replayed { state, tables: FlatMap::new() }
+        Replayed { state, tables: BTreeMap::new() }
     }
 
     pub(super) fn apply(&mut self, mut edit: VersionEdit) -> Result<(), String> {

@@ -11,7 +11,6 @@ use super::file_meta::FileMeta;
 use super::version::Version;
 use crate::fs::filename::FileName;
 use crate::metrics;
-use crate::sorted::FlatMap;
 use esker_table::SeqNo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,12 +54,12 @@ pub(crate) struct StoreState {
     pub(crate) next_keyspace: KeyspaceId,
     /// Tables that no version names but that may still be on disk.
     pub(crate) obsolete: BTreeSet<u64>,
-    pub(crate) keyspaces: FlatMap<KeyspaceId, KeyspaceState>,
+    pub(crate) keyspaces: BTreeMap<KeyspaceId, KeyspaceState>,
     /// The numbers of the tables that the versions name.
     live: BTreeSet<u64>,
     /// The keyspaces by name. With this index, the time to check an edit does not depend on the number of
     /// keyspaces.
-    names: FlatMap<String, KeyspaceId>,
+    names: BTreeMap<String, KeyspaceId>,
 }
 
 /// The keyspaces that an edit changes, with their new states. `None` for a dropped keyspace.

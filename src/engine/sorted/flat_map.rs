@@ -1,14 +1,15 @@
 //! [`FlatMap`]: an ordered map in one vector.
 
+use super::sort::sort_by;
 use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Index;
 
 /// An ordered map whose methods are those of `BTreeMap`.
 ///
-/// An insertion or removal moves all later entries. So it suits keys that come in ascending order, or of
-/// which there are at most some ten thousand, such as keyspaces. It does not suit a user's keys, or
-/// handles, of which a program may open any number.
+/// An insertion or removal moves all later entries. So it suits a map that is collected at once, or whose
+/// keys are few or come in ascending order. It does not suit keys that a user adds one by one in any order,
+/// such as keyspaces or handles.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct FlatMap<K, V> {
     /// In ascending order of their keys, which are distinct.
@@ -184,6 +185,9 @@ impl<K: Ord, V> Extend<(K, V)> for FlatMap<K, V> {
 
 impl<K: Ord, V> FromIterator<(K, V)> for FlatMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
+        let mut entries = Vec::from_iter(entries);
+        // In this order, each insertion is at the end.
+        sort_by(&mut entries, |a, b| a.0.cmp(&b.0));
         let mut map = FlatMap::new();
         map.extend(entries);
         map
@@ -233,5 +237,12 @@ mod tests {
             }
             assert!(flat.iter().eq(&tree));
         }
+    }
+
+    #[test]
+    fn collecting_keeps_the_last_value_of_each_key() {
+        let mut random = Random::new(1);
+        let entries = Vec::from_iter((0..500).map(|position| (random.below(50), position)));
+        assert!(FlatMap::from_iter(entries.clone()).into_iter().eq(BTreeMap::from_iter(entries)));
     }
 }

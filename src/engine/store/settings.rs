@@ -10,11 +10,11 @@ use crate::fs::{Background, Env, LocalEnv};
 use crate::memtable::Memtable;
 use crate::options::{ByLevel, Durability, KeyspaceOptions, Recovery, TableIo};
 use crate::record::MAX_PAYLOAD_LEN;
-use crate::sorted::FlatMap;
 use crate::tables::{Cache, FormatRegistry};
 use crate::workers::Workers;
 use crate::write::limits::WriteLimits;
 use esker_table::TableFormat;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The smallest memory budget, in bytes.
@@ -70,7 +70,7 @@ pub(crate) struct Settings {
     pub(crate) segment_bytes: Option<u64>,
     pub(crate) background_threads: Option<usize>,
     pub(crate) keyspace_defaults: KeyspaceOptions,
-    pub(crate) keyspace_options: FlatMap<String, KeyspaceOptions>,
+    pub(crate) keyspace_options: BTreeMap<String, KeyspaceOptions>,
     pub(crate) keyspace_options_by: Option<OptionsBy>,
 }
 
@@ -127,7 +127,7 @@ impl Default for Settings {
             segment_bytes: None,
             background_threads: None,
             keyspace_defaults: KeyspaceOptions::default(),
-            keyspace_options: FlatMap::new(),
+            keyspace_options: BTreeMap::new(),
             keyspace_options_by: None,
         }
     }

@@ -5,14 +5,13 @@ use crate::conflicts::RangeMap;
 use crate::manifest::KeyspaceId;
 use crate::metrics::step;
 use crate::read::Bounds;
-use crate::sorted::FlatMap;
 use std::collections::BTreeMap;
 
 /// The range deletes of a batch, by their positions in it.
 #[derive(Debug, Default)]
 pub(super) struct OwnRangeDeletes {
     /// For each key, the newest one that covers it.
-    newest: FlatMap<KeyspaceId, RangeMap<BatchPosition>>,
+    newest: BTreeMap<KeyspaceId, RangeMap<BatchPosition>>,
     /// The parts of `newest` that each one has replaced, descending.
     replaced: BTreeMap<BatchPosition, Vec<(Bounds, BatchPosition)>>,
 }

@@ -18,7 +18,6 @@ use crate::error::Result;
 use crate::manifest::KeyspaceId;
 use crate::operator::Operands;
 use crate::read::{self, Bounds, Value};
-use crate::sorted::FlatMap;
 use crate::store::Core;
 use esker_table::{Slice, Trailer};
 use std::borrow::Cow;
@@ -48,11 +47,11 @@ pub(super) struct OwnWrites {
     /// The operations before this position are indexed.
     indexed: BatchPosition,
     /// The positions of the operations on each key, ascending.
-    by_key: FlatMap<KeyspaceId, BTreeMap<Slice, Vec<BatchPosition>>>,
+    by_key: BTreeMap<KeyspaceId, BTreeMap<Slice, Vec<BatchPosition>>>,
     range_deletes: OwnRangeDeletes,
     /// Stretches without a value, each with the number of the first view for which that holds. They count as
     /// read, so only the transaction's own writes and rollbacks can fill them.
-    empty: FlatMap<KeyspaceId, RangeMap<u64>>,
+    empty: BTreeMap<KeyspaceId, RangeMap<u64>>,
     views: u64,
     /// Caches merge results, so that a read applies only the operands added since the last read. For each key
     /// that was read, maps the position of its newest applied operand to the resulting value. The cache stays

@@ -10,7 +10,7 @@ use crate::batch::{Ops, WriteBatch};
 use crate::entry::Entry;
 use crate::keyspaces::len_after;
 use crate::manifest::KeyspaceId;
-use crate::sorted::FlatMap;
+use std::collections::BTreeMap;
 
 impl Committer {
     /// Returns the operations with ends. The caller must hold the commit lock until they are appended, and
@@ -18,7 +18,7 @@ impl Committer {
     #[cold]
     pub(super) fn close_ends(&self, state: &CommitState, ops: &Ops<'_>) -> WriteBatch {
         self.wait_visible(state.next_seqno - 1);
-        let mut lens: FlatMap<KeyspaceId, usize> = FlatMap::new();
+        let mut lens: BTreeMap<KeyspaceId, usize> = BTreeMap::new();
         let mut closed = WriteBatch::new();
         for op in ops.iter() {
             let stored = || {
