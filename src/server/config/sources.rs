@@ -62,8 +62,9 @@ fn read(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(resolved?)
         .map_err(|e| format!("cannot read the configuration {shown}: {e}; check the path"))?;
     let (text, encoding, has_errors) = encoding_rs::UTF_8.decode(&bytes);
-    if has_errors {
-        let before = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+    // UTF-16 without a byte order mark, and UTF-32, decode without an error, but with many zeros.
+    if has_errors || text.contains('\0') {
+        let before = text.split([char::REPLACEMENT_CHARACTER, '\0']).next().unwrap_or_default();
         let line = 1 + before.matches('\n').count();
         let encoding = encoding.name();
         return Err(format!(
@@ -99,7 +100,7 @@ fn add_file(config: &mut Config, path: &str, text: &str, wanted: fn(&str) -> boo
         let line =
             e.span().map_or(1, |span| text.get(..span.start).map_or(1, |t| t.matches('\n').count() + 1));
         let what = e.message().lines().collect::<Vec<_>>().join(", ");
-        format!("line {line} of the configuration {path} is not TOML: {what}")
+        format!("line {line} of the configuration {path} is not TOML: {what}; texts and units need quotes")
     })?;
     for (name, value) in table.iter().filter(|(name, _)| wanted(&plain(name))) {
         if name == "users" {
@@ -130,7 +131,8 @@ fn scalar(value: &toml::Value) -> Option<String> {
     match value {
         toml::Value::String(text) => Some(text.clone()),
         toml::Value::Integer(number) => Some(number.to_string()),
-        toml::Value::Float(number) => Some(number.to_string()),
+        // With its point: whoever writes `10.000` for a count does not mean ten.
+        toml::Value::Float(number) => Some(format!("{number:?}")),
         toml::Value::Boolean(yes) => Some(yes.to_string()),
         _ => None,
     }
@@ -290,6 +292,9 @@ mod tests {
             ("", &[("ESKER_LISTEN_RESP", "6379")], &[], &["ESKER_LISTEN_RESP", "HOST:PORT"]),
             ("", &[], &[("durability", "maybe")], &["the flag --durability", "synced, buffered"]),
             ("weight = [", &[], &[], &["line 1", "not TOML"]),
+            ("memory-budget = 1.5GB", &[], &[], &["line 1", "quotes"]),
+            ("max-clients = 10.000", &[], &[], &["`max-clients`", "not a number"]),
+            ("", &[], &[("client-write-timeout", "0")], &["from 1 ms"]),
             ("[weight]\na = 1", &[], &[], &["takes a value"]),
             ("weight = ['a']", &[], &[], &["one value is wanted"]),
             ("listen-http = '127.0.0.1:6379'", &[], &[], &["`listen-resp` and `listen-http`"]),
@@ -346,6 +351,9 @@ mod tests {
         std::fs::write(&path, b"data = \"d\"\ndc = \"z\xfcrich\"\n").unwrap();
         let sentence = sources.load().unwrap_err();
         assert!(sentence.contains("line 2 of") && sentence.contains("UTF-8"), "{sentence}");
+        std::fs::write(&path, b"d\0c\0=\0'\0a\0'\0").unwrap();
+        let sentence = sources.load().unwrap_err();
+        assert!(sentence.contains("save the file as UTF-8"), "{sentence}");
     }
 
     #[test]

@@ -158,10 +158,12 @@ pub(crate) fn duration(text: &str) -> Result<Duration, InvalidValue> {
     if plain.parse::<f64>().is_ok() {
         plain.push('s');
     }
+    let time = humantime::parse_duration(&plain).map_err(|_| bad())?;
     // More than a year is certainly a mistake.
     let sensible = Duration::from_millis(1)..=Duration::from_hours(365 * 24);
-    let time =
-        humantime::parse_duration(&plain).ok().filter(|time| sensible.contains(time)).ok_or_else(bad)?;
+    if !sensible.contains(&time) {
+        return Err(format!("`{text}` is not a time from 1 ms to a year"));
+    }
     Ok(Duration::from_millis(time.as_millis() as u64))
 }
 
