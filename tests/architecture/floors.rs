@@ -114,7 +114,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/salvage", "entries < sorter < candidate"),
     ("src/engine/scope", "pages scoped < readable writable < atomic"),
     ("src/engine/scrub", "bookmark queue < scrubber < paced_file"),
-    ("src/engine/sorted", "flat_map sort"),
+    ("src/engine/sorted", "sort < flat_map"),
     (
         "src/engine/store",
         "store_id < openings < backup_lag descent directory reserve settings surveys unnumbered \

@@ -13,8 +13,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FifoTables {
     /// A table that was written longer ago is dropped, at the latest after the next flush or manual
-    /// compaction. Unlike with a [time to live](crate::KeyspaceOptions::ttl), its entries can be read until then.
-    /// The age is by the system clock, and begins again with each compaction.
+    /// compaction. Unlike with a [time to live](crate::KeyspaceOptions::ttl), its entries can be read
+    /// until then. The age is by the system clock, and begins again with each compaction.
     pub max_age: Option<Duration>,
     /// This many small runs in a row are compacted, so that overwritten values take no part of the limit.
     /// Less than 3 counts as 3. The limit waits for that, unless the keyspace is above twice the limit, and

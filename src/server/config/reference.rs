@@ -8,7 +8,7 @@ const HEAD: &str = "# Configuration\n\n\
     exits with status 2.\n\n\
     | value | how to write it |\n\
     |---|---|\n\
-    | size | bytes, or with a unit: `64MiB` |\n\
+    | size | bytes, or with a unit: `64MiB` and `64M` count in 1024s, `64MB` in 1000s |\n\
     | time | seconds, or with units: `500ms`, `0.5s`, `5min`, `1m30s` |\n\
     | number | `20000`, `20_000` or `20k` |\n\
     | directory, file | a path; `~` at its beginning is the home directory |\n\
