@@ -28,7 +28,7 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("`{text}` is not a size; write a number of bytes, or one like 64MiB or 1G"))
 }
 
-/// Parses a number of bytes as Redis does, which has the units of [`parse_size`] the other way round.
+/// Parses a number of bytes as Redis does, which has the units of [`parse_size()`] the other way round.
 pub fn parse_redis_size(text: &str) -> Option<u64> {
     let units = if ends_in_b(text) { UnitSystem::Binary } else { UnitSystem::Decimal };
     parse(text, Config::new().with_unit_system(units))
