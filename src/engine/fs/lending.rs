@@ -17,6 +17,9 @@ use std::time::Duration;
 /// delete.
 const SMALL: u64 = 16 << 10;
 
+/// An append to the MANIFEST of more than this many bytes always needs a new block.
+const LONG_STATE: usize = 4 << 10;
+
 /// The loan for a name, if a small one was not enough. XFS makes none with less than about 200 KiB free.
 /// While another program writes, small steps never reach that, and hand it all of the reserve.
 const FOR_A_NAME: u64 = 256 << 10;
@@ -204,11 +207,9 @@ struct Borrower {
 }
 
 impl Borrower {
-    /// A table grows by long appends. So it can afford a look at the disk, and need not fill it to the last
-    /// block.
+    /// A long append can afford a look at the disk, and need not fill it to the last block.
     #[cold]
     fn borrow_ahead(&self, bytes: u64) {
-        self.table_bytes.fetch_add(bytes, Relaxed);
         let lacking = self.reserve.free().map_or(0, |free| (bytes + SMALL).saturating_sub(free));
         if lacking > 0 {
             self.reserve.lend(lacking, self.reserve.floor());
@@ -237,8 +238,13 @@ impl Borrower {
 
 impl WritableFile for Borrower {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        if self.content == Content::Table {
-            self.borrow_ahead(bytes.len() as u64);
+        match self.content {
+            Content::Table => {
+                self.table_bytes.fetch_add(bytes.len() as u64, Relaxed);
+                self.borrow_ahead(bytes.len() as u64);
+            }
+            Content::State if bytes.len() > LONG_STATE => self.borrow_ahead(bytes.len() as u64),
+            Content::State | Content::Log => {}
         }
         self.file.append(bytes).or_else(|error| self.append_again(bytes, error))
     }
