@@ -36,6 +36,7 @@
 //! but never a panic.
 
 use esker_table::key::head;
+use esker_table::slice::prefetch;
 use esker_table::{Result, Run, TableError, Trailer};
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -176,6 +177,12 @@ impl<'a> Block<'a> {
             Some(block) => Ok(block),
             None => Err(malformed_header(at)),
         }
+    }
+
+    /// Like [`parse`](Block::parse), for a caller that makes the errors itself.
+    #[inline(always)]
+    pub(crate) fn of(body: &'a [u8]) -> Option<Block<'a>> {
+        Block::with_layout(body, 0, Layout::parse(body, body.len())?)
     }
 
     /// Creates a block from a body whose `layout` was parsed earlier. Returns `None` if the layout does not
@@ -560,6 +567,16 @@ impl<'a> Block<'a> {
             return bad("bytes follow it that no entry owns", last);
         }
         Ok(())
+    }
+}
+
+/// Starts to load what a search reads of a usual body: everything before its values.
+#[inline]
+pub(crate) fn prefetch_front(body: &[u8]) {
+    // A fixed length needs no loop.
+    match body.first_chunk::<1024>() {
+        Some(front) => prefetch(front),
+        None => prefetch(body),
     }
 }
 

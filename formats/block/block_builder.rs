@@ -38,6 +38,11 @@ impl BlockBuilder {
         self.trailers.is_empty()
     }
 
+    /// The number of entries.
+    pub(crate) fn len(&self) -> usize {
+        self.trailers.len()
+    }
+
     /// Adds an entry. It must come after the others.
     pub(crate) fn add(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
         self.common = self.common_with(user_key);
@@ -48,14 +53,10 @@ impl BlockBuilder {
         self.value_ends.push(self.values.len());
     }
 
-    /// Takes the memory to add a value of `len` bytes, and to [finish](BlockBuilder::finish) into `out`.
-    #[cold]
-    pub(crate) fn reserve(&mut self, user_key: &[u8], len: usize, out: &mut Vec<u8>) -> std::io::Result<()> {
-        // A column's width for each entry, beyond the estimate.
-        let body = self.estimate_with(user_key, len) + (self.trailers.len() + 1) * 4;
-        self.values.try_reserve(len)?;
-        out.clear();
-        Ok(out.try_reserve(body)?)
+    /// Takes the memory to add a value of `len` bytes.
+    #[inline]
+    pub(crate) fn reserve(&mut self, len: usize) -> std::io::Result<()> {
+        Ok(self.values.try_reserve(len)?)
     }
 
     /// The user key of entry `i`.

@@ -13,8 +13,7 @@
 //! Each side depends on one position only. The search collects the right sides, and looks up the left ones.
 
 use esker_table::Result;
-use esker_table::codec::compression::{TAG_LZ4, TAG_NONE, TAG_ZSTD};
-use esker_table::layout::stored::FRAME;
+use esker_table::layout::stored::{FRAME, Flags};
 use esker_table::layout::window::Window;
 
 /// After damage, the search looks for the end of a block within this many bytes.
@@ -44,11 +43,6 @@ const CRC: [u32; 256] = {
 /// The register after one more byte.
 pub(crate) fn crc_with(crc: u32, byte: u8) -> u32 {
     CRC[usize::from(crc as u8 ^ byte)] ^ crc >> 8
-}
-
-/// Whether this byte can stand before the checksum of a block.
-pub(crate) fn is_tag(byte: u8) -> bool {
-    matches!(byte, TAG_NONE | TAG_LZ4 | TAG_ZSTD)
 }
 
 const fn times_x(value: u32) -> u32 {
@@ -108,7 +102,7 @@ impl BlockStarts {
             }
             crc = crc_with(crc, frame[0]);
             power = (0..u8::BITS).fold(power, |power, _| divided_by_x(power));
-            if is_tag(frame[0])
+            if Flags(frame[0]).are_valid()
                 && let Some(&stored) = frame.last_chunk()
             {
                 ends.push((product(crc ^ !u32::from_le_bytes(stored), power), at));

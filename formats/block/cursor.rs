@@ -1,7 +1,7 @@
 //! [`BlockCursor`]: ordered iteration, a run at a time.
 
-use crate::data_block::DataBlock;
-use crate::dict::prefetch_front;
+use crate::block::{malformed_entry, malformed_header, prefetch_front};
+use crate::codec::{BlockCodec, Wanted};
 use crate::handle::Handle;
 use crate::index_walk::IndexWalk;
 use crate::loader::Access;
@@ -10,11 +10,13 @@ use esker_table::layout::position::Position;
 use esker_table::layout::readahead::{Foresight, Readahead};
 use esker_table::stripes::Share;
 use esker_table::{ReadOptions, Result, Run, Slice, TableCursor, TableError, Trailer, Verify};
+use std::marker::PhantomData;
 use std::ops::Range;
 
-/// Ordered iteration over a table's entries.
-pub(crate) struct BlockCursor {
-    table: Share<BlockTable>,
+/// Ordered iteration over the entries of the table that `T` holds. Its blocks have the codec `C`.
+pub(crate) struct BlockCursor<C, T> {
+    table: Share<T>,
+    codec: PhantomData<fn() -> C>,
     options: ReadOptions,
     ahead: Option<Readahead>,
     foresight: Foresight,
@@ -35,11 +37,12 @@ enum Direction {
     Backwards,
 }
 
-impl BlockCursor {
-    pub(crate) fn new(table: Share<BlockTable>, options: &ReadOptions) -> BlockCursor {
-        let ahead = options.sequential.then(|| Readahead::new(table.loader.data_end()));
+impl<C: BlockCodec, T: AsRef<BlockTable>> BlockCursor<C, T> {
+    pub(crate) fn new(table: Share<T>, options: &ReadOptions) -> BlockCursor<C, T> {
+        let ahead = options.sequential.then(|| Readahead::new(table.as_ref().loader.data_end()));
         BlockCursor {
             table,
+            codec: PhantomData,
             options: *options,
             ahead,
             foresight: Foresight::default(),
@@ -58,34 +61,38 @@ impl BlockCursor {
             Some(ahead) => Access::Sequential(ahead),
             None => Access::Cursor(&mut self.foresight),
         };
-        self.body = self.table.loader.body(handle, &self.options, access)?;
+        self.body = self.table.as_ref().loader.body(handle, &self.options, access)?;
         self.at = handle.offset;
         Ok(())
     }
 
     /// Fills the run with entries from `from` on. The block must have that entry.
     fn fill_forwards(&mut self, from: usize, run: &mut Run, want: usize) -> Result<()> {
-        let to = self.block()?.fill_up_to(from, want.max(1), run)?;
-        self.position = Position::Run(from..to);
+        let entries = C::read_from(&self.body, from, self.wanted(want), run);
+        self.position = Position::Run(self.ok(entries)?);
         Ok(())
     }
 
     /// Fills the run with the entries before `to`. `to` must be above 0.
     fn fill_backwards(&mut self, to: usize, run: &mut Run, want: usize) -> Result<()> {
-        let block = self.block()?;
-        let from = block.fitting_backwards(to, to.saturating_sub(want.max(1)))?;
-        let to = block.fill(from, to, run)?;
-        self.position = Position::Run(from..to);
+        let entries = C::read_before(&self.body, to, self.wanted(want), run);
+        self.position = Position::Run(self.ok(entries)?);
         Ok(())
     }
 
-    #[inline(always)]
-    fn block(&self) -> Result<DataBlock<'_>> {
-        Ok(DataBlock::parse(&self.body, self.at)?.with_coded_values(self.allows_coded_values))
+    #[inline]
+    fn wanted(&self, want: usize) -> Wanted {
+        Wanted { entries: want.max(1), may_stay_coded: self.allows_coded_values, at: self.at }
+    }
+
+    /// Turns the codec's `None` into an error.
+    #[inline]
+    fn ok<A>(&self, answer: Option<A>) -> Result<A> {
+        answer.ok_or_else(|| malformed_entry(self.at))
     }
 
     fn len(&self) -> Result<usize> {
-        Ok(self.block()?.len())
+        C::count(&self.body).ok_or_else(|| malformed_header(self.at))
     }
 
     fn enter_front(&mut self, mut handle: Option<Handle>, run: &mut Run, want: usize) -> Result<()> {
@@ -95,7 +102,7 @@ impl BlockCursor {
             match entered {
                 Err(error) if self.skips(&error) => {
                     run.clear();
-                    handle = self.walk.next(&self.table, &self.options)?;
+                    handle = self.walk.next(self.table.as_ref(), &self.options)?;
                 }
                 entered => return entered,
             }
@@ -123,7 +130,7 @@ impl BlockCursor {
     fn locate(&mut self, user_key: &[u8], trailer: Trailer) -> Result<Option<Handle>> {
         match self.announced.take() {
             Some(handle) => Ok(Some(handle)),
-            None => self.walk.seek(&self.table, user_key, trailer, &self.options),
+            None => self.walk.seek(self.table.as_ref(), user_key, trailer, &self.options),
         }
     }
 
@@ -154,7 +161,7 @@ impl BlockCursor {
             }
             loaded => loaded?,
         }
-        let entries = self.block()?.seek(user_key, trailer, run, want.max(1))?;
+        let entries = self.ok(C::seek(&self.body, user_key, trailer, self.wanted(want), run))?;
         let has_any = !entries.is_empty();
         self.position = Position::Run(entries);
         Ok(has_any)
@@ -178,7 +185,7 @@ macro_rules! moving {
     }};
 }
 
-impl TableCursor for BlockCursor {
+impl<C: BlockCodec, T: AsRef<BlockTable> + Send + Sync> TableCursor for BlockCursor<C, T> {
     fn allow_coded_values(&mut self) {
         self.allows_coded_values = true;
     }
@@ -186,7 +193,8 @@ impl TableCursor for BlockCursor {
     fn announce(&mut self, user_key: &[u8], trailer: Trailer) {
         self.position = Position::Nowhere;
         // The seek reports an error.
-        self.announced = self.walk.seek(&self.table, user_key, trailer, &self.options).unwrap_or(None);
+        self.announced =
+            self.walk.seek(self.table.as_ref(), user_key, trailer, &self.options).unwrap_or(None);
         if let Some(handle) = self.announced
             && self.options.verify != Verify::Always
             && self.load_unless_current(handle, Direction::Forwards).is_ok()
@@ -203,7 +211,7 @@ impl TableCursor for BlockCursor {
             if self.seek_in(handle, (user_key, trailer), run, want)? {
                 return Ok(());
             }
-            let next = self.walk.next(&self.table, &self.options)?;
+            let next = self.walk.next(self.table.as_ref(), &self.options)?;
             self.enter_front(next, run, want)
         })
     }
@@ -214,25 +222,25 @@ impl TableCursor for BlockCursor {
                 return self.enter_back(None, run, want);
             };
             self.load_unless_current(handle, Direction::Backwards)?;
-            let before = self.block()?.lower_bound(user_key, trailer)?;
+            let before = self.ok(C::search(&self.body, user_key, trailer))?;
             if before > 0 {
                 return self.fill_backwards(before, run, want);
             }
-            let prev = self.walk.prev(&self.table, &self.options)?;
+            let prev = self.walk.prev(self.table.as_ref(), &self.options)?;
             self.enter_back(prev, run, want)
         })
     }
 
     fn first(&mut self, run: &mut Run, want: usize) -> Result<()> {
         moving!(self, run, {
-            let first = self.walk.first(&self.table, &self.options)?;
+            let first = self.walk.first(self.table.as_ref(), &self.options)?;
             self.enter_front(first, run, want)
         })
     }
 
     fn last(&mut self, run: &mut Run, want: usize) -> Result<()> {
         moving!(self, run, {
-            let last = self.walk.last(&self.table, &self.options)?;
+            let last = self.walk.last(self.table.as_ref(), &self.options)?;
             self.enter_back(last, run, want)
         })
     }
@@ -250,7 +258,7 @@ impl TableCursor for BlockCursor {
             if to < self.len()? {
                 return self.fill_forwards(to, run, want);
             }
-            let next = self.walk.next(&self.table, &self.options)?;
+            let next = self.walk.next(self.table.as_ref(), &self.options)?;
             self.enter_front(next, run, want)
         })
     }
@@ -268,7 +276,7 @@ impl TableCursor for BlockCursor {
             if from > 0 {
                 return self.fill_backwards(from, run, want);
             }
-            let prev = self.walk.prev(&self.table, &self.options)?;
+            let prev = self.walk.prev(self.table.as_ref(), &self.options)?;
             self.enter_back(prev, run, want)
         })
     }

@@ -21,6 +21,10 @@ use crate::handle::{HANDLE_LEN, Handle};
 use esker_table::key::common_len;
 use esker_table::{Result, TableError, Trailer};
 
+/// A partition with fewer entries may be this many times as long. Otherwise long separators would put most of
+/// the index into the root, which is always in memory.
+const FEW_ENTRIES: usize = 8;
+
 /// Returns the separator for a block that begins with `(key, trailer)`. `last` is the last user key of the
 /// previous block.
 pub(crate) fn separator<'k>(last: Option<&[u8]>, key: &'k [u8], trailer: Trailer) -> (&'k [u8], Trailer) {
@@ -53,7 +57,8 @@ impl IndexBuilder {
     }
 
     pub(crate) fn add(&mut self, key: &[u8], trailer: Trailer, handle: Handle) {
-        if !self.current.is_empty() && self.current.estimate_with(key, HANDLE_LEN) > self.limit {
+        let limit = if self.current.len() < FEW_ENTRIES { FEW_ENTRIES * self.limit } else { self.limit };
+        if !self.current.is_empty() && self.current.estimate_with(key, HANDLE_LEN) > limit {
             self.cut();
         }
         self.current.add(key, trailer, &handle.encode());

@@ -14,14 +14,16 @@
 //! while a table is open. So the cache may hold blocks in both forms. Once the tables fit again, the loader
 //! replaces a compressed block with the decoded one when the block is next read.
 //!
+//! A lookup in a mapped file needs no cache for a block in pieces. It copies the few that it reads.
+//!
 //! The loader verifies each block that it takes from the file, so the cache holds only verified blocks. With
 //! [`Verify::Always`], it bypasses the cache.
 
 use crate::handle::Handle;
 use esker_table::codec::compression::{MAX_PLAIN_LEN, TAG_NONE, TAG_ZSTD};
 use esker_table::layout::readahead::{Foresight, Readahead};
-use esker_table::layout::stored;
-use esker_table::{BlockSource, CachedBlock, ReadOptions, Result, Slice, TableError, Verify};
+use esker_table::layout::stored::{self, FRAME, Flags};
+use esker_table::{BlockSource, CachedBlock, Mapped, ReadOptions, Result, Slice, TableError, Verify};
 
 /// How the caller reads the table. This decides what the loader reads ahead.
 pub(crate) enum Access<'a> {
@@ -68,6 +70,29 @@ impl BlockLoader {
             CachedBlock::Decoded(body) => Ok(body),
             CachedBlock::Compressed(stored) => stored::body(stored, handle.offset),
         }
+    }
+
+    /// The payload of a block, if a lookup can copy [pieces](esker_table::layout::pieces) of it from the map.
+    #[inline]
+    pub(crate) fn in_pieces(&self, handle: Handle) -> Result<Option<Mapped<'_>>> {
+        if !handle.is_in_pieces {
+            return Ok(None);
+        }
+        self.source.mapped(handle.offset, (handle.len as usize).saturating_sub(FRAME))
+    }
+
+    /// The body of a block from the file. Checks it in every way in which it can be read.
+    pub(crate) fn verified_body(&self, handle: Handle, access: Access<'_>) -> Result<Slice> {
+        let by_position = !self.source.is_mapped() || self.source.prefers_positions();
+        let stored = self.read(handle, access, by_position)?;
+        if Flags::of(&stored).is_none_or(|flags| flags.is_in_pieces() != handle.is_in_pieces) {
+            return Err(TableError::corruption(
+                handle.offset,
+                "the index and a block disagree on its pieces",
+            ));
+        }
+        stored::check_pieces(&stored, handle.offset)?;
+        stored::body(stored, handle.offset)
     }
 
     /// A data block as it is stored, from the file.
@@ -189,7 +214,7 @@ impl BlockLoader {
 
 /// Refuses a handle if its block would be too long.
 fn check_len(handle: Handle) -> Result<()> {
-    if handle.len as usize > MAX_PLAIN_LEN + stored::FRAME {
+    if handle.len as usize > MAX_PLAIN_LEN + FRAME {
         let what = format!("a block claims {} bytes", handle.len);
         return Err(TableError::corruption(handle.offset, what));
     }

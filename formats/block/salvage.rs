@@ -5,12 +5,12 @@
 //! the next four bytes match it. The next block starts directly after that, or after a gap of zeros. After a
 //! damaged block, the search goes on at the next byte where a block [may start](crate::block_starts).
 
-use crate::block_starts::{BlockStarts, SEARCH_LIMIT, crc_with, is_tag};
-use crate::data_block::DataBlock;
+use crate::block_starts::{BlockStarts, SEARCH_LIMIT, crc_with};
+use crate::codec::Decoder;
 use crate::dict::has_rows;
 use crate::handle::Handle;
 use esker_table::layout::gap;
-use esker_table::layout::stored::{self, FRAME};
+use esker_table::layout::stored::{self, FRAME, Flags};
 use esker_table::layout::window::Window;
 use esker_table::{BlockSource, EachEntry, Kind, Result, Slice, TableError, Trailer};
 
@@ -21,19 +21,30 @@ const EXPECTED_LIMIT: usize = 80 << 20;
 /// Limits the work of a search. It gives up after checksumming `BUDGET.0 × file length + BUDGET.1` bytes.
 const BUDGET: (u64, u64) = (64, 1 << 30);
 
+/// The data blocks of a format.
+#[derive(Clone, Copy)]
+pub(crate) struct DataBlocks {
+    pub(crate) decoder: Decoder,
+    /// Whether the format has tables of version 1, whose data blocks are not [marked](Flags::has_entries).
+    pub(crate) may_be_unmarked: bool,
+}
+
 /// Calls `each` for every entry of every intact data block.
-pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<()> {
+pub(crate) fn salvage(source: &BlockSource, blocks: DataBlocks, each: &mut EachEntry<'_>) -> Result<()> {
     let file = &mut Window::new(source);
     let mut budget = source.len().saturating_mul(BUDGET.0).saturating_add(BUDGET.1);
-    let (mut at, mut limit) = (0, EXPECTED_LIMIT);
+    let (mut at, mut gap, mut limit) = (0, 0, EXPECTED_LIMIT);
     let mut starts = BlockStarts::default();
     while at + FRAME < file.file_len() && budget > 0 {
-        match stored_len(file, at, limit, &mut budget)? {
-            Some(len) if entries(source, file.get(at, len)?, at as u64, each)? => {
-                at += len;
-                at += gap_len(&file.get(at, gap::after(at as u64))?, at);
+        let start = at + gap;
+        match stored_len(file, start, limit, &mut budget)? {
+            Some(len) if entries(source, blocks, file.get(start, len)?, start as u64, each)? => {
+                at = start + len;
+                gap = gap_len(&file.get(at, gap::after(at as u64))?, at);
                 limit = EXPECTED_LIMIT;
             }
+            // The zeros may have been the start of a block.
+            _ if gap > 0 => gap = 0,
             _ => {
                 at = starts.after(file, at)?;
                 limit = SEARCH_LIMIT;
@@ -44,8 +55,7 @@ pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<
 }
 
 /// Returns the length of the zero padding at the start of `bytes`, or 0 if there is none. `at` is the file
-/// offset of `bytes`. No block begins with as many zeros as the shortest gap, so the zeros cannot be the
-/// start of the next block.
+/// offset of `bytes`.
 fn gap_len(bytes: &[u8], at: usize) -> usize {
     let len = gap::after(at as u64);
     let zeros = bytes.iter().take(len).take_while(|&&byte| byte == 0).count();
@@ -60,7 +70,7 @@ fn stored_len(file: &mut Window<'_>, at: usize, limit: usize, budget: &mut u64) 
         let bytes = file.get(at + done, SEARCH_LIMIT + FRAME)?;
         for (i, &byte) in bytes.iter().enumerate().take(SEARCH_LIMIT.min(limit - done)) {
             crc = crc_with(crc, byte);
-            if is_tag(byte) {
+            if Flags(byte).are_valid() {
                 let stored = bytes[i + 1..].first_chunk().map(|end| u32::from_le_bytes(*end));
                 if stored.is_none_or(|stored| stored == !crc) {
                     *budget = budget.saturating_sub((done + i) as u64 + 1);
@@ -75,24 +85,34 @@ fn stored_len(file: &mut Window<'_>, at: usize, limit: usize, budget: &mut u64) 
 
 /// Calls `each` for every entry of the `block` at the offset `at`, if it is a data block. Returns whether it
 /// is a valid block of any kind.
-fn entries(source: &BlockSource, block: Slice, at: u64, each: &mut EachEntry<'_>) -> Result<bool> {
+fn entries(
+    source: &BlockSource,
+    blocks: DataBlocks,
+    block: Slice,
+    at: u64,
+    each: &mut EachEntry<'_>,
+) -> Result<bool> {
+    let Some(flags) = Flags::of(&block) else { return Ok(false) };
     let body = match stored::body(block, at) {
         Ok(body) => body,
         // There was no memory for it.
         Err(error @ TableError::Io(_)) => return Err(error),
         Err(_) => return Ok(false),
     };
+    if !flags.has_entries() && (flags.is_in_pieces() || !blocks.may_be_unmarked) {
+        return Ok(true);
+    }
     let mut found = Vec::new();
-    let keep = |key: &[u8], trailer, value: &[u8]| {
+    let mut keep = |key: &[u8], trailer, value: &[u8]| {
         found.push((key.to_vec(), trailer, value.to_vec()));
         Ok(())
     };
-    if DataBlock::parse(&body, at).and_then(|block| block.each(keep)).is_err() {
+    if (blocks.decoder.each_entry)(&body, at, &mut keep).is_err() {
         // An intact block that is not a data block, for example the properties.
         return Ok(true);
     }
     let is_entry = |trailer: Trailer| trailer.kind().is_some_and(Kind::is_in_tables);
-    if (has_rows(&body) || !is_index(&found, source))
+    if (flags.has_entries() || has_rows(&body) || !is_index(&found, source))
         && found.iter().all(|(_, trailer, _)| is_entry(*trailer))
     {
         found.iter().for_each(|(key, trailer, value)| each(key, *trailer, value));
@@ -100,8 +120,8 @@ fn entries(source: &BlockSource, block: Slice, at: u64, each: &mut EachEntry<'_>
     Ok(true)
 }
 
-/// Returns whether the entries `found` come from an index block. Index blocks have the same layout as data
-/// blocks, so this needs a heuristic.
+/// Returns whether the entries `found` of an unmarked block are those of an index. It has the layout of a
+/// data block, so this needs a heuristic.
 ///
 /// In an index block, all values are handles, and most keys have `Trailer::FIRST`, which no real entry has.
 /// But a separator between two versions of one key has a real trailer, and an index partition may hold only
@@ -230,10 +250,8 @@ mod tests {
             .filter(|page| bytes[page - 4..*page] == [0; 4])
             .flat_map(|page| page - 4..page)
             .collect();
-        let reader =
-            crate::reader::BlockTable::open(BlockSource::from_memory(bytes.clone()), &BlockFormat::new())
-                .unwrap();
-        let data = reader.loader.data_end() as usize;
+        let reader = BlockFormat::new().open(BlockSource::from_memory(bytes.clone())).unwrap();
+        let data = reader.estimated_offset(b"z") as usize;
         let gaps: Vec<usize> = gaps.into_iter().filter(|at| *at < data).collect();
         assert!(gaps.len() >= 8, "{gaps:?}");
         for at in gaps {

@@ -5,6 +5,7 @@
 //! result for damaged bytes.
 
 use crate::block::Block;
+use crate::body::Whole;
 use crate::dict::Rows;
 use esker_table::layout::sections::Sections;
 use esker_table::layout::{stored, tombstones};
@@ -65,7 +66,7 @@ pub fn rows(body: &[u8], probe: &[u8]) {
     let look_up = |key: &[u8], trailer| {
         let (at, hit) = rows.search(key, trailer)?;
         assert!(at <= rows.len());
-        Some((at, rows.value(hit?.value, |value| Some(shared.slice(value)))?))
+        Some((at, rows.values().get(Whole { bytes: shared.clone(), at: 0 }, hit?.value).ok()?))
     };
     look_up(probe, Trailer::FIRST);
     let is_sound = rows.fill(&shared, 0, rows.len(), &mut all).and_then(|()| rows.check(&all)).is_some();
@@ -100,6 +101,7 @@ fn only_value(rows: &Rows<'_>, run: &mut Run) -> Option<Slice> {
 /// `Corruption` or `Unsupported`.
 pub fn stored_block(bytes: &[u8]) -> Result<usize> {
     stored::check(bytes, 0)?;
+    stored::check_pieces(bytes, 0)?;
     Ok(stored::body(Slice::copy_from(bytes), 0)?.len())
 }
 

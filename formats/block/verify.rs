@@ -1,6 +1,6 @@
 //! Verification and description of a whole table.
 
-use crate::data_block::DataBlock;
+use crate::codec::Decoder;
 use crate::index_walk::IndexWalk;
 use crate::loader::Access;
 use crate::reader::BlockTable;
@@ -11,11 +11,12 @@ use esker_table::layout::gap;
 use esker_table::layout::readahead::Readahead;
 use esker_table::layout::sections::Section;
 use esker_table::layout::tail::{self, check_tiling, read_section};
-use esker_table::{ReadOptions, Result, TableError, TableReader, Verify};
+use esker_table::{ReadOptions, Result, Slice, TableError, Verify};
 
-/// Verifies every meaningful byte of the table. See [`TableReader::verify`].
+/// Verifies every meaningful byte of the table. See [`esker_table::TableReader::verify`].
 pub(crate) fn verify(table: &BlockTable) -> Result<()> {
-    check_tiling(table.source(), &table.sections, |kind| kind == sections::FILTER)?;
+    let is_filter = |kind| kind == sections::FILTER || kind == sections::PAGED_FILTER;
+    check_tiling(table.source(), &table.sections, is_filter)?;
     for kind in [sections::ROOT, sections::PROPERTIES, sections::TOMBSTONES] {
         table.sections.get(kind).map(|section| read_section(table.source(), &section)).transpose()?;
     }
@@ -33,8 +34,8 @@ pub(crate) fn verify(table: &BlockTable) -> Result<()> {
     entries.verify_properties(table.source(), ranges, &section, &table.properties)
 }
 
-/// Checks that the index partitions fill their section. Their content is checked during the walk over the
-/// data blocks.
+/// Checks the checksums of the index partitions, and that they fill their section. Their content is checked
+/// during the walk over the data blocks.
 fn check_partitions(table: &BlockTable) -> Result<()> {
     let Some(section) = table.sections.get(sections::PARTITIONS) else { return Ok(()) };
     let Some(root) = table.root()? else { return Ok(()) };
@@ -44,6 +45,7 @@ fn check_partitions(table: &BlockTable) -> Result<()> {
         if handle.offset != end {
             return Err(TableError::corruption(handle.offset, "index partitions overlap or leave a hole"));
         }
+        table.loader.verified_body(handle, Access::Single)?;
         end = handle.end();
     }
     if end != section.end() || root.len() as u64 != section.extra {
@@ -67,11 +69,10 @@ fn walk_blocks(table: &BlockTable, is_known: &dyn Fn(u64) -> bool, entries: &mut
             return Err(bad("a data block has another's number"));
         }
         let (separator, separator_trailer) = walk.separator()?;
-        let body = table.loader.body(handle, &options, Access::Sequential(&mut ahead))?;
-        let block = DataBlock::parse(&body, handle.offset)?;
+        let body = table.loader.verified_body(handle, Access::Sequential(&mut ahead))?;
         let is_above_earlier = entries.are_before(&separator, separator_trailer);
-        check_entries(&block, is_known, entries, handle.offset)?;
-        if !is_above_earlier || block.lower_bound(&separator, separator_trailer)? > 0 {
+        check_entries(table.decoder, &body, is_known, entries, handle.offset)?;
+        if !is_above_earlier || (table.decoder.search)(&body, &separator, separator_trailer) != Some(0) {
             return Err(bad("the index's separator is not between the blocks"));
         }
         entries.counts.data_blocks += 1;
@@ -83,13 +84,14 @@ fn walk_blocks(table: &BlockTable, is_known: &dyn Fn(u64) -> bool, entries: &mut
 }
 
 fn check_entries(
-    block: &DataBlock<'_>,
+    decoder: Decoder,
+    body: &Slice,
     is_known: &dyn Fn(u64) -> bool,
     entries: &mut Entries,
     at: u64,
 ) -> Result<()> {
     let before = entries.counts.entries;
-    block.each(|user_key, trailer, value| {
+    (decoder.each_entry)(body, at, &mut |user_key, trailer, value| {
         let i = entries.counts.entries - before;
         let bad = |what: &str| Err(TableError::corruption(at, format!("entry {i} of a block: {what}")));
         if !entries.are_before(user_key, trailer) {
@@ -118,12 +120,12 @@ pub(crate) fn describe(table: &BlockTable, line: &mut dyn FnMut(String)) {
                 format!("{} data blocks{compressed}", extra & !sections::SOME_COMPRESSED)
             }
             sections::PARTITIONS => format!("{extra} index partitions"),
-            sections::FILTER => {
+            sections::FILTER | sections::PAGED_FILTER => {
                 format!("Bloom filter: {} lines of 64 bytes, {} probes", extra as u32, extra >> 32)
             }
-            sections::TOMBSTONES => format!("{} range tombstones", table.properties().range_tombstones),
+            sections::TOMBSTONES => format!("{} range tombstones", table.properties.range_tombstones),
             sections::ROOT => format!("index root, {extra} level{}", if extra == 1 { "" } else { "s" }),
-            sections::PROPERTIES => format!("properties: {}", table.properties().summary()),
+            sections::PROPERTIES => format!("properties: {}", table.properties.summary()),
             _ => return None,
         })
     };

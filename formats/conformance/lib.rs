@@ -12,6 +12,8 @@
 //! have `write`, because the suite writes its own tables. A broken promise causes a panic that names the
 //! failed check. All data come from fixed seeds. `examples/third-party-format` in Esker's repository is a
 //! complete format that uses the suite.
+//!
+//! The suite counts allocations, so it brings the global allocator of the test binary.
 
 mod model;
 mod promises;
@@ -95,12 +97,12 @@ pub fn a_cut_file_is_damage(subject: &Subject<'_>) {
     promises::damage::cuts(subject);
 }
 
-/// A file with any byte changed gives an error or right answers.
+/// A file with any byte changed gives an error or right answers. If a read fails, so does `verify`.
 ///
 /// # Panics
 /// If the format breaks the promise.
 pub fn a_changed_byte_is_damage(subject: &Subject<'_>) {
-    promises::damage::flips(subject);
+    subject.also_in_small_blocks(promises::damage::flips);
 }
 
 /// A byte that changes after it was read, or under an open cursor, gives correct answers or an error.
@@ -108,7 +110,7 @@ pub fn a_changed_byte_is_damage(subject: &Subject<'_>) {
 /// # Panics
 /// If the format breaks the promise.
 pub fn damage_after_a_read_is_damage(subject: &Subject<'_>) {
-    promises::later_damage::check(subject);
+    subject.also_in_small_blocks(promises::later_damage::check);
 }
 
 /// If arbitrary bytes do not open, the error is `Corruption` or `Unsupported`.
@@ -193,6 +195,48 @@ pub fn blocks_are_copied(subject: &Subject<'_>) {
     promises::block_copy::check(subject);
 }
 
+/// A table holds the longest keys and values, the highest sequence numbers, and more entries, blocks,
+/// versions and range tombstones than 16 bits can count.
+///
+/// # Panics
+/// If the format breaks the promise.
+pub fn limits_are_reached(subject: &Subject<'_>) {
+    promises::limits::check(subject);
+}
+
+/// A file that takes only a part of each write gets the whole table.
+///
+/// # Panics
+/// If the format breaks the promise.
+pub fn short_writes_are_continued(subject: &Subject<'_>) {
+    promises::device_failures::short_writes(subject);
+}
+
+/// `verify`, and reads with `Verify::Always`, find damage in blocks that the cache has.
+///
+/// # Panics
+/// If the format breaks the promise.
+pub fn verification_bypasses_the_cache(subject: &Subject<'_>) {
+    promises::later_damage::caches_are_bypassed(subject);
+}
+
+/// If a table has the common footer, an unknown version or feature bit makes it unsupported or read-only, or
+/// is ignored, as the footer prescribes.
+///
+/// # Panics
+/// If the format breaks the promise.
+pub fn unknown_features_follow_their_rule(subject: &Subject<'_>) {
+    promises::features::check(subject);
+}
+
+/// A reader claims at least half and at most twice the heap memory that it keeps.
+///
+/// # Panics
+/// If the format breaks the promise.
+pub fn memory_is_claimed(subject: &Subject<'_>) {
+    promises::memory::check(subject);
+}
+
 /// Checks every promise. [`conformance!`] does the same, with a test for each promise.
 ///
 /// # Panics
@@ -220,6 +264,11 @@ pub fn run(format: &dyn TableFormat, options: &WriteOptions) {
     split_points_cut_evenly(&subject);
     equal_input_gives_equal_bytes(&subject);
     blocks_are_copied(&subject);
+    limits_are_reached(&subject);
+    short_writes_are_continued(&subject);
+    verification_bypasses_the_cache(&subject);
+    unknown_features_follow_their_rule(&subject);
+    memory_is_claimed(&subject);
 }
 
 /// Generates a module with a `#[test]` for each promise: `conformance!(module, format, options)`.
@@ -252,6 +301,11 @@ macro_rules! conformance {
                 split_points_cut_evenly
                 equal_input_gives_equal_bytes
                 blocks_are_copied
+                limits_are_reached
+                short_writes_are_continued
+                verification_bypasses_the_cache
+                unknown_features_follow_their_rule
+                memory_is_claimed
             }
         }
     };

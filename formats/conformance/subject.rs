@@ -76,6 +76,23 @@ impl Subject<'_> {
         self.format.capabilities()
     }
 
+    /// Runs `check` with another block size.
+    pub(crate) fn with_block_size(&self, bytes: usize, check: impl FnOnce(&Subject<'_>)) {
+        check(&Subject { format: self.format, options: &self.options.clone().with_block_size(bytes) });
+    }
+
+    /// Runs `check` as it is, and with blocks of which the [small](Subject::small) table has several. It gets
+    /// the distance between the places that it shall try.
+    pub(crate) fn also_in_small_blocks(&self, check: fn(&Subject<'_>, usize)) {
+        const SMALL_BLOCKS: usize = 256;
+        /// Several places in each of them.
+        const SPARSE: usize = 11;
+        check(self, stride());
+        if self.options.block_size > SMALL_BLOCKS {
+            self.with_block_size(SMALL_BLOCKS, |subject| check(subject, SPARSE));
+        }
+    }
+
     pub(crate) fn writer(&self, out: &Shared) -> Box<dyn TableWriter> {
         self.format
             .writer(Box::new(out.clone()), self.options)
@@ -172,7 +189,11 @@ impl Subject<'_> {
     /// Removes what the format cannot hold.
     fn admit(&self, content: &mut Content) {
         if !self.capabilities().all_kinds {
-            content.entries.retain(|entry| matches!(entry.trailer.kind(), Some(Kind::Put | Kind::Delete)));
+            let other_kinds = [Kind::Merge, Kind::Combined, Kind::PutExpiry].map(Some);
+            content.entries.retain(|entry| !other_kinds.contains(&entry.trailer.kind()));
+        }
+        if !self.capabilities().pointers {
+            content.entries.retain(|entry| entry.trailer.kind() != Some(Kind::ValuePointer));
         }
         if !self.capabilities().deletes {
             content.entries.retain(|entry| entry.trailer.kind() == Some(Kind::Put));
@@ -201,13 +222,13 @@ pub(crate) fn random_bytes(random: &mut Random, max: usize, alphabet: usize) -> 
     (0..len).map(|_| random.index(alphabet) as u8).collect()
 }
 
-fn named(name: &'static str, mut entries: Vec<Entry>) -> Content {
+pub(crate) fn named(name: &'static str, mut entries: Vec<Entry>) -> Content {
     entries.sort_by(|a, b| key::compare(&a.key, a.trailer, &b.key, b.trailer));
     entries.dedup_by(|b, a| a.key == b.key && a.trailer == b.trailer);
     Content { name, entries, ..Content::default() }
 }
 
-fn put(key: &[u8], seqno: u64, value: &[u8]) -> Entry {
+pub(crate) fn put(key: &[u8], seqno: u64, value: &[u8]) -> Entry {
     Entry { key: key.to_vec(), trailer: Trailer::new(seqno, Kind::Put), value: value.to_vec() }
 }
 
@@ -215,9 +236,9 @@ fn delete(key: &[u8], seqno: u64) -> Entry {
     Entry { key: key.to_vec(), trailer: Trailer::new(seqno, Kind::Delete), value: Vec::new() }
 }
 
-/// Returns entries of every kind that carries a value: puts, merge operands and expiring puts.
+/// Returns entries of every kind that carries a value: puts, merge operands, expiring puts and pointers.
 fn all_kinds() -> Vec<Entry> {
-    let kinds = [Kind::Put, Kind::Merge, Kind::Combined, Kind::PutExpiry, Kind::Merge];
+    let kinds = [Kind::Put, Kind::Merge, Kind::Combined, Kind::PutExpiry, Kind::ValuePointer];
     let entry = |i: u64| {
         let trailer = Trailer::new(i + 1, kinds[i as usize % kinds.len()]);
         Entry { key: format!("key{:03}", i / 3).into_bytes(), trailer, value: i.to_le_bytes().repeat(2) }

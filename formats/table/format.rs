@@ -30,6 +30,9 @@ pub struct Capabilities {
     /// A table can hold entries of the kinds `Merge`, `Combined` and `PutExpiry`, stored like puts. If false,
     /// the engine uses the `block` format for any table that may contain such entries.
     pub all_kinds: bool,
+    /// A table can hold entries of the kind `ValuePointer`, stored like puts. The engine then keeps long
+    /// values in value tables, which compactions need not copy.
+    pub pointers: bool,
 }
 
 impl Capabilities {
@@ -42,6 +45,7 @@ impl Capabilities {
         properties: true,
         block_copy: true,
         all_kinds: true,
+        pointers: true,
     };
     /// No capabilities: the format is read-only, and its tables hold only one put per user key. Start from
     /// this value and add capabilities, so that your code still compiles when later versions define more.
@@ -53,6 +57,7 @@ impl Capabilities {
         properties: false,
         block_copy: false,
         all_kinds: false,
+        pointers: false,
     };
 
     /// Sets whether the format can write tables.
@@ -97,10 +102,18 @@ impl Capabilities {
         self
     }
 
-    /// Sets whether tables can hold operands and entries that expire.
+    /// Sets whether tables can hold operands and entries that expire. `false` also rules out pointers.
     #[must_use]
     pub const fn with_all_kinds(mut self, yes: bool) -> Self {
         self.all_kinds = yes;
+        self.pointers &= yes;
+        self
+    }
+
+    /// Sets whether tables can hold pointers to long values.
+    #[must_use]
+    pub const fn with_pointers(mut self, yes: bool) -> Self {
+        self.pointers = yes;
         self
     }
 }
@@ -116,7 +129,7 @@ pub struct WriteOptions {
     /// Filter bits per user key; 0 writes no filter. Default 10.
     pub filter_bits: u32,
     /// An index block is closed when it reaches this size in bytes. A table that needs several index blocks
-    /// gets a second index level. Default 4096.
+    /// gets a second index level. A lookup verifies one such block. Default 512.
     pub index_block_size: usize,
     /// Whether the writer tries to keep each data block within one page of the OS page cache. Use this for a
     /// table that is mostly read from the device. Most blocks are then 0.75 to 1.5 times `block_size`.
@@ -130,7 +143,7 @@ impl Default for WriteOptions {
             compression: Compression::None,
             block_size: 4096,
             filter_bits: 10,
-            index_block_size: 4096,
+            index_block_size: 512,
             fit_pages: false,
         }
     }

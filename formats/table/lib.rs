@@ -18,8 +18,8 @@
 //! | [`layout`] | parts that Esker's own formats share |
 //!
 //! A new format needs about twenty lines of test code to run the conformance suite (crate
-//! `esker-table-conformance`). The package `examples/third-party-format` in Esker's repository is a complete
-//! format, written as an example.
+//! `esker-table-conformance`). The package `examples/whole-table-format` in Esker's repository is a complete
+//! format, written as an example. It is less work to code only a block, by the crate `esker-format-block`.
 
 pub mod codec;
 mod counted;
@@ -51,5 +51,5 @@ pub use properties::Properties;
 pub use range_tombstone::{Fragments, RangeTombstone};
 pub use reader::{CursorMaker, Found, ReadOptions, TableReader, Verify};
 pub use slice::Slice;
-pub use source::{Advice, BlockCache, BlockSource, ByteSource, CachedBlock};
+pub use source::{Advice, BlockCache, BlockSource, ByteSource, CachedBlock, Mapped};
 pub use writer::{RawBlock, TableSummary, TableWriter};

@@ -10,6 +10,7 @@
 pub use crate::stripes::thread_number;
 use crate::{Result, Slice, TableError};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A hint about how a part of a file will be read.
@@ -66,6 +67,75 @@ pub trait ByteSource: Send + Sync {
     /// Gives a hint about how a range will be read. May do nothing.
     fn advise(&self, advice: Advice, offset: u64, len: u64) {
         let _ = (advice, offset, len);
+    }
+
+    /// [Populates](ByteSource::populate) a range of the map, and returns it. `None` if the file is not
+    /// mapped, or is faster to read [by position](ByteSource::by_position). A map can override this method
+    /// to save the reference count of a [`Slice`].
+    ///
+    /// # Errors
+    /// As [`read`](ByteSource::read).
+    fn mapped(&self, offset: u64, len: usize) -> io::Result<Option<Mapped<'_>>> {
+        if !self.is_mapped() || self.by_position().is_some() {
+            return Ok(None);
+        }
+        self.populate(offset, len)?;
+        Ok(Some(Mapped(Memory::Shared(self.read(offset, len)?))))
+    }
+}
+
+/// A range of a mapped file. It may change at any moment, so it can only be copied.
+#[derive(Debug)]
+pub struct Mapped<'a>(Memory<'a>);
+
+#[derive(Debug)]
+enum Memory<'a> {
+    Borrowed(&'a [u8]),
+    Shared(Slice),
+}
+
+impl<'a> Mapped<'a> {
+    /// Wraps a populated range of a map.
+    #[inline]
+    pub fn new(bytes: &'a [u8]) -> Mapped<'a> {
+        Mapped(Memory::Borrowed(bytes))
+    }
+
+    #[inline]
+    fn bytes(&self) -> &[u8] {
+        match &self.0 {
+            Memory::Borrowed(bytes) => bytes,
+            Memory::Shared(bytes) => bytes,
+        }
+    }
+
+    /// The length in bytes.
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.bytes().len()
+    }
+
+    /// Whether there are no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Fills `copy` with the bytes from `at` on. Verify the copy before you use it.
+    ///
+    /// # Panics
+    /// If there are not so many bytes.
+    #[inline]
+    pub fn copy_to(&self, at: usize, copy: &mut [u8]) {
+        copy.copy_from_slice(&self.bytes()[at..at + copy.len()]);
+        // The compiler takes the map for constant, and could otherwise read it in place of the copy.
+        std::hint::black_box(copy);
+    }
+
+    /// Starts to load a part into the processor's cache, as far as it exists.
+    #[inline]
+    pub fn prefetch(&self, part: Range<usize>) {
+        let bytes = self.bytes();
+        crate::slice::prefetch(bytes.get(part.start..part.end.min(bytes.len())).unwrap_or_default());
     }
 }
 
@@ -139,7 +209,8 @@ pub trait BlockCache: Send + Sync {
 #[derive(Clone)]
 pub struct BlockSource {
     bytes: Arc<dyn ByteSource>,
-    /// Whether the file is mapped, which never changes.
+    /// The length of the file, and whether it is mapped. Neither ever changes.
+    len: u64,
     is_mapped: bool,
     cache: Option<Arc<dyn BlockCache>>,
     table: u64,
@@ -148,7 +219,7 @@ pub struct BlockSource {
 impl BlockSource {
     /// Reads from `bytes` without a cache.
     pub fn new(bytes: Arc<dyn ByteSource>) -> BlockSource {
-        BlockSource { is_mapped: bytes.is_mapped(), bytes, cache: None, table: 0 }
+        BlockSource { len: bytes.len(), is_mapped: bytes.is_mapped(), bytes, cache: None, table: 0 }
     }
 
     /// Reads from `bytes` and keeps blocks in `cache` under the number `table`. No other table may use this
@@ -159,17 +230,17 @@ impl BlockSource {
 
     /// Reads from bytes in memory, without a cache.
     pub fn from_memory(bytes: impl Into<Slice>) -> BlockSource {
-        BlockSource::new(Arc::new(Memory(bytes.into())))
+        BlockSource::new(Arc::new(InMemory(bytes.into())))
     }
 
     /// The length of the table in bytes.
     pub fn len(&self) -> u64 {
-        self.bytes.len()
+        self.len
     }
 
     /// Whether the file has no bytes.
     pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
+        self.len == 0
     }
 
     /// Whether the file is mapped, so that a read needs no system call.
@@ -200,6 +271,20 @@ impl BlockSource {
         Slice::try_copy_from(&mapped).map_err(TableError::Io)
     }
 
+    /// A range of the map, from which a lookup can copy the few bytes that it needs. That is cheaper than the
+    /// cache. `None` if the file is not mapped, or [prefers positions](BlockSource::prefers_positions).
+    ///
+    /// # Errors
+    /// As [`read`](BlockSource::read).
+    #[inline]
+    pub fn mapped(&self, offset: u64, len: usize) -> Result<Option<Mapped<'_>>> {
+        if !self.is_mapped {
+            return Ok(None);
+        }
+        self.check(offset, len)?;
+        self.bytes.mapped(offset, len).map_err(TableError::Io)
+    }
+
     /// Returns whether the file is mapped but currently faster to read by position. See
     /// [`ByteSource::by_position`].
     #[inline]
@@ -217,14 +302,17 @@ impl BlockSource {
         file.read(offset, len).map_err(TableError::Io)
     }
 
+    #[inline]
     fn check(&self, offset: u64, len: usize) -> Result<()> {
-        if offset.checked_add(len as u64).is_none_or(|end| end > self.len()) {
-            return Err(TableError::corruption(
-                offset,
-                format!("{len} bytes expected, but the file ends at {}", self.len()),
-            ));
+        if offset.checked_add(len as u64).is_none_or(|end| end > self.len) {
+            return Err(self.beyond_the_end(offset, len));
         }
         Ok(())
+    }
+
+    #[cold]
+    fn beyond_the_end(&self, offset: u64, len: usize) -> TableError {
+        TableError::corruption(offset, format!("{len} bytes expected, but the file ends at {}", self.len))
     }
 
     /// Brings a range of a mapped file into memory with one request, ahead of the reads of its parts.
@@ -318,9 +406,9 @@ impl std::fmt::Debug for BlockSource {
 }
 
 /// A file in memory. It counts as mapped, since reading copies nothing.
-struct Memory(Slice);
+struct InMemory(Slice);
 
-impl ByteSource for Memory {
+impl ByteSource for InMemory {
     fn len(&self) -> u64 {
         self.0.len() as u64
     }

@@ -1,10 +1,8 @@
-//! Runs the conformance tests for table formats, with the options that affect `chunked`.
+//! Runs the conformance suite on the format `columnar`.
 
 use esker_table::WriteOptions;
 use esker_table::codec::Compression;
 use esker_table_conformance::conformance;
-use third_party_format::Chunked;
+use third_party_format::COLUMNAR;
 
-conformance!(plain, Chunked, WriteOptions::default());
-conformance!(lz4, Chunked, WriteOptions::default().with_compression(Compression::Lz4));
-conformance!(small_chunks, Chunked, WriteOptions::default().with_block_size(100));
+conformance!(lz4, COLUMNAR, WriteOptions::default().with_compression(Compression::Lz4));

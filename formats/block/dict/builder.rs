@@ -86,9 +86,8 @@ impl RowsBuilder {
         value_len <= self.block_size
     }
 
-    /// The first entry's key and trailer, unless the block is empty.
-    pub(crate) fn first(&self) -> Option<(&[u8], Trailer)> {
-        Some((&self.first_key, Trailer(*self.trailers.first()?)))
+    pub(crate) fn is_empty(&self) -> bool {
+        self.trailers.is_empty()
     }
 
     fn dictionary(&self) -> &[u8] {

@@ -1,4 +1,4 @@
-//! [`Rows`]: searches and reads a body of rows in place. [`DictFormat`](super::DictFormat) specifies its
+//! [`Rows`]: searches and reads a body of rows in place. [`DictFormat`](crate::DictFormat) specifies its
 //! bytes.
 //!
 //! All that a search reads lies at the front of the body, so that one prefetch brings it in. A search joins
@@ -7,10 +7,11 @@
 //! wrong answer, but never a panic.
 
 use super::values::{Coded, SLACK, decode, number};
+use crate::block::malformed_entry;
+use crate::body::Body;
 use esker_table::cursor::Coding;
 use esker_table::key::{MAX_KEY_LEN, common_len};
-use esker_table::slice::prefetch;
-use esker_table::{Run, Slice, Trailer};
+use esker_table::{Result, Run, Slice, Trailer};
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -21,7 +22,7 @@ pub(super) const MAX_ROWS: usize = 64;
 /// The number of entries in a group. The first, its *leader*, shares bytes with the first key of the block.
 pub(super) const GROUP: usize = 8;
 /// The offset of the flags, which is the same in a body of columns.
-pub(crate) const FLAGS_AT: usize = 6;
+const FLAGS_AT: usize = 6;
 /// Header flag: the body has rows.
 pub(super) const FLAG_ROWS: u8 = 2;
 /// Header flag: the values are [coded](super::values).
@@ -33,16 +34,6 @@ pub(super) const FLAG_COMPRESSING: u8 = 8;
 #[inline]
 pub(crate) fn has_rows(front: &[u8]) -> bool {
     front.get(FLAGS_AT).is_some_and(|flags| flags & FLAG_ROWS != 0)
-}
-
-/// Starts to load what a search reads of a usual body: everything before its values.
-#[inline]
-pub(crate) fn prefetch_front(body: &[u8]) {
-    // A fixed length needs no loop.
-    match body.first_chunk::<1024>() {
-        Some(front) => prefetch(front),
-        None => prefetch(body),
-    }
 }
 
 /// A body of rows, with the offsets of its parts.
@@ -99,19 +90,59 @@ pub(crate) struct Hit {
     pub(crate) value: Range<usize>,
 }
 
+/// How the values of a body are stored.
+pub(crate) struct Values {
+    is_coded: bool,
+    dictionary: Range<usize>,
+}
+
+impl Values {
+    /// The value at `stored`. The front of the body must be loaded.
+    #[inline]
+    pub(crate) fn get(&self, mut body: impl Body, stored: Range<usize>) -> Result<Slice> {
+        if !self.is_coded {
+            return body.into_part(stored);
+        }
+        let at = body.offset();
+        let bytes = body.load(stored.clone())?;
+        let coded = Coded::parse(bytes, stored).ok_or_else(|| malformed_entry(at))?;
+        if coded.is_plain() {
+            return body.into_part(coded.payload);
+        }
+        let value = Slice::filled(coded.len + SLACK, |out| coded.decode(bytes, &self.dictionary, out));
+        Ok(value.ok_or_else(|| malformed_entry(at))?.into_part(0..coded.len))
+    }
+}
+
 impl<'a> Rows<'a> {
-    /// Parses a body. Returns `None` if the header is malformed or does not fit the body's length.
+    /// Where the trailers, the rows and the dictionary begin, and where the dictionary ends.
     #[inline(always)]
-    pub(crate) fn parse(body: &'a [u8]) -> Option<Rows<'a>> {
-        let header = body.first_chunk::<HEADER>()?;
-        let (count, width, shift, flags) =
-            (usize::from(header[0]), usize::from(header[1]), header[2], header[FLAGS_AT]);
+    fn offsets(header: &[u8; HEADER]) -> Option<[usize; 4]> {
+        let (count, width) = (usize::from(header[0]), usize::from(header[1]));
         let dictionary = usize::from(u16::from_le_bytes([header[4], header[5]]));
         let keys = u32::from_le_bytes(*header[16..].first_chunk()?) as usize;
         let trailers_at = HEADER + count.saturating_sub(1) / GROUP * 4;
         let keys_at = trailers_at + count * width;
         let dictionary_at = keys_at.checked_add(keys)?;
-        let dictionary = dictionary_at..dictionary_at.checked_add(dictionary)?;
+        Some([trailers_at, keys_at, dictionary_at, dictionary_at.checked_add(dictionary)?])
+    }
+
+    /// The length of all that precedes the values, in a body that begins with `header`.
+    #[inline(always)]
+    pub(crate) fn front_len(header: &[u8]) -> Option<usize> {
+        let [.., values_at] = Rows::offsets(header.first_chunk()?)?;
+        Some(values_at)
+    }
+
+    /// Parses a body. A search needs only its [front](Rows::front_len). Returns `None` if the header is
+    /// malformed or does not fit the body's length.
+    #[inline(always)]
+    pub(crate) fn parse(body: &'a [u8]) -> Option<Rows<'a>> {
+        let header = body.first_chunk::<HEADER>()?;
+        let (count, width, shift, flags) =
+            (usize::from(header[0]), usize::from(header[1]), header[2], header[FLAGS_AT]);
+        let [trailers_at, keys_at, dictionary_at, values_at] = Rows::offsets(header)?;
+        let dictionary = dictionary_at..values_at;
         let valid = (1..=MAX_ROWS).contains(&count)
             && width <= 8
             && (shift == 0 || shift == 8)
@@ -217,23 +248,10 @@ impl<'a> Rows<'a> {
         Some(end)
     }
 
-    /// The value that is stored at `stored`. If it is not compressed, `share` makes it from its range in the
-    /// body.
+    /// How the values are stored.
     #[inline]
-    pub(crate) fn value(
-        &self,
-        stored: Range<usize>,
-        share: impl FnOnce(Range<usize>) -> Option<Slice>,
-    ) -> Option<Slice> {
-        if !self.is_coded {
-            return (stored.end <= self.body.len()).then(|| share(stored))?;
-        }
-        let coded = Coded::parse(self.body, stored)?;
-        if coded.is_plain() {
-            return share(coded.payload);
-        }
-        let value = Slice::filled(coded.len + SLACK, |out| coded.decode(self.body, &self.dictionary, out))?;
-        Some(value.into_part(0..coded.len))
+    pub(crate) fn values(&self) -> Values {
+        Values { is_coded: self.is_coded, dictionary: self.dictionary.clone() }
     }
 
     /// The end of a run that begins at `from`, and has at most `want` entries. The next run is cheaper if it

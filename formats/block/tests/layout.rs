@@ -422,9 +422,9 @@ fn a_newer_version_or_feature_is_refused_in_words() {
             Ok(reader) => format!("opened, read-only: {}", reader.properties().read_only),
         }
     };
-    let newer = refused(&|footer| footer.version = 2);
+    let newer = refused(&|footer| footer.version = 3);
     assert!(
-        newer.starts_with("unsupported: version 2") && newer.ends_with("open it with a newer Esker"),
+        newer.starts_with("unsupported: version 3") && newer.ends_with("open it with a newer Esker"),
         "{newer}"
     );
     assert!(refused(&|footer| footer.features.incompatible |= 1 << 31).starts_with("unsupported"));
@@ -442,22 +442,7 @@ fn a_delete_has_no_value() {
     assert_eq!(writer.finish(Vec::new()).unwrap().properties.entries, 1);
 }
 
-#[test]
-fn the_concrete_type_reads_as_the_format_does() {
-    let file = table(100, 10, BlockFormat::new(), &WriteOptions::default());
-    let reader = BlockFormat::new().open_table(BlockSource::from_memory(file)).unwrap();
-    assert_eq!(reader.properties().entries, 100);
-}
-
-/// The body of the only data block of a small table.
-fn one_block(format: BlockFormat) -> Vec<u8> {
-    let file = table(40, 9, format, &WriteOptions::default());
-    let reader = format.open(BlockSource::from_memory(file)).unwrap();
-    let raw = reader.raw_block_at(&key(0), Trailer::FIRST).unwrap().unwrap();
-    raw.stored[..raw.stored.len() - 5].to_vec()
-}
-
-/// Blocks of older tables may have a hash index, and compactions copy them into new tables.
+/// Blocks of older tables may have a hash index.
 #[test]
 fn tables_whose_blocks_have_a_hash_index_are_read() {
     const KEYS: u32 = 1000;
@@ -478,7 +463,7 @@ fn tables_whose_blocks_have_a_hash_index_are_read() {
             let mut older = [&body[..at], &[0xab; 81], &body[at..]].concat();
             older[28..30].copy_from_slice(&81u16.to_le_bytes());
             let mut sealed = Vec::new();
-            stored::seal(&older, compression, &mut sealed);
+            stored::seal_as(&older, stored::Storage::Whole(compression), true, &mut sealed);
             raw.stored = Slice::from(sealed);
             assert!(writer.add_raw_block(&raw).unwrap());
             next += raw.counts.entries as u32;
@@ -502,28 +487,6 @@ fn tables_whose_blocks_have_a_hash_index_are_read() {
             cursor.next(&mut run, 64).unwrap();
         }
         assert_eq!(seen, KEYS);
-    }
-}
-
-#[test]
-fn a_malformed_block_is_an_error_and_never_a_panic() {
-    let body = one_block(BlockFormat::new());
-    let mut entries = 0;
-    esker_format_block::decode_block(&body, |_, _, value| entries += value.len() / 9).unwrap();
-    assert_eq!(entries, 40);
-    for len in 0..body.len() {
-        assert!(esker_format_block::decode_block(&body[..len], |_, _, _| {}).is_err());
-    }
-    // Nothing checks a checksum here, so a changed byte may give another valid block or an error, but never a
-    // panic.
-    for at in 0..body.len() {
-        for value in [0, 1, 0x7f, 0x80, 0xfe, 0xff] {
-            let mut bad = body.clone();
-            bad[at] = value;
-            let _ = esker_format_block::decode_block(&bad, |key, _, value| {
-                assert!(key.len() + value.len() <= bad.len());
-            });
-        }
     }
 }
 

@@ -52,7 +52,11 @@ fn string<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
 
 /// CRC32C bit by bit.
 fn crc32c(bytes: &[u8]) -> u32 {
-    let mut crc = !0u32;
+    crc32c_after(0, bytes)
+}
+
+fn crc32c_after(earlier: u32, bytes: &[u8]) -> u32 {
+    let mut crc = !earlier;
     for &byte in bytes {
         crc ^= u32::from(byte);
         for _ in 0..8 {
@@ -66,7 +70,14 @@ fn body(file: &[u8], offset: u64, len: u64) -> &[u8] {
     let stored = &file[offset as usize..][..len as usize];
     let (framed, crc) = stored.split_at(stored.len() - 4);
     assert_eq!(number(crc) as u32, crc32c(framed));
-    let (&compression, payload) = framed.split_last().unwrap();
+    let (&flags, payload) = framed.split_last().unwrap();
+    if flags & 64 != 0 {
+        let (body, checksums) = payload.split_at(payload.len() - 4 * payload.len().div_ceil(260));
+        let checksum = |piece: &[u8]| crc32c_after(1, &[piece, &[0; 256]].concat()[..256]).to_le_bytes();
+        assert_eq!(checksums, Vec::from_iter(body.chunks(256).flat_map(checksum)));
+        return body;
+    }
+    let compression = flags & 63;
     if compression == 0 { payload } else { decompress(compression, payload).unwrap().to_vec().leak() }
 }
 
@@ -186,7 +197,7 @@ struct Parsed {
 fn parse(file: &[u8], format: u64) -> Parsed {
     let footer = &file[file.len() - 64..];
     assert_eq!(&footer[56..], b"ESKERTBL");
-    assert_eq!((number(&footer[0..4]), number(&footer[4..8])), (format, 1));
+    assert_eq!((number(&footer[0..4]), number(&footer[4..8])), (format, 2));
     assert_eq!(number(&footer[52..56]) as u32, crc32c(&footer[..52]));
     let (at, len) = (number(&footer[20..28]), number(&footer[28..32]));
     assert_eq!(at + len, file.len() as u64 - 64);
@@ -226,7 +237,9 @@ fn parse(file: &[u8], format: u64) -> Parsed {
                 parsed.gaps += 1;
                 end = offset;
             }
-            assert_eq!(number(&handle[12..]), ordinal as u64);
+            let flags = file[(offset + number(&handle[8..12])) as usize - 5];
+            assert_eq!(flags & 128, 128);
+            assert_eq!(number(&handle[12..]), ordinal as u64 | u64::from(flags & 64) << 25);
             let body = body(file, end, number(&handle[8..12]));
             let entries = if format == 5 && body[6] & 2 != 0 { rows(body) } else { block(body) };
             end += number(&handle[8..12]);
@@ -240,7 +253,7 @@ fn parse(file: &[u8], format: u64) -> Parsed {
         }
         assert_eq!(end, data.offset + data.len);
     }
-    if let Some(filter) = section(3) {
+    if let Some(filter) = section(7) {
         assert_eq!(filter.offset % 64, 0);
         parsed.filter = file[filter.offset as usize..][..filter.len as usize].to_vec();
         parsed.filter_extra = filter.extra;
@@ -267,15 +280,13 @@ fn may_contain(parsed: &Parsed, user_key: &[u8]) -> bool {
     let h = filter_hash(user_key);
     let (lines, probes) = (parsed.filter_extra & 0xffff_ffff, parsed.filter_extra >> 32);
     let line = (((h >> 32) * lines) >> 32) as usize;
-    let page = &parsed.filter[line / 63 * 4096..];
-    let in_page = (lines as usize - line / 63 * 63).min(63);
-    assert_eq!(number(&page[in_page * 64..][..4]) as u32, crc32c(&page[..in_page * 64]));
-    let line = &page[line % 63 * 64..][..64];
+    let (bits, checksum) = parsed.filter[line * 64..][..64].split_at(60);
+    assert_eq!(number(checksum) as u32, crc32c_after(line as u32, bits));
     let mut x = h as u32;
     (0..probes).all(|_| {
-        let bit = (x >> 23) as usize;
+        let bit = ((u64::from(x) * 480) >> 32) as usize;
         x = x.wrapping_mul(0x9e37_79b9);
-        line[bit / 8] >> (bit % 8) & 1 == 1
+        bits[bit / 8] >> (bit % 8) & 1 == 1
     })
 }
 
@@ -326,9 +337,10 @@ fn a_reader_written_from_the_specification_finds_everything() {
     let entries = entries();
     let t = |start: &str, end: &str, seqno| RangeTombstone { start: start.into(), end: end.into(), seqno };
     let tombstones = [t("a", "b", 900), t("a", "b", 2), t("x", "y", 5)];
-    let in_pages = WriteOptions::default().with_fit_pages(true);
+    let one_level = WriteOptions::default().with_index_block_size(4096);
+    let in_pages = one_level.clone().with_fit_pages(true);
     for (format, options, levels) in [
-        (BlockFormat::new(), WriteOptions::default(), 1),
+        (BlockFormat::new(), one_level, 1),
         (BlockFormat::new(), in_pages, 1),
         (BlockFormat::new(), WriteOptions::default().with_block_size(512), 2),
         (BlockFormat::new(), WriteOptions::default().with_block_size(200).with_index_block_size(300), 2),
@@ -400,7 +412,7 @@ fn a_small_table_of_rows_has_these_bytes() {
         // Each value is one match: 10 bytes at 0, and 11 bytes at 10.
         &[7, 6 << 5, 0, 0, 8, 7 << 5, 10 << 3, 0],
     ];
-    assert_eq!(body(&file, 0, 74), expected.concat());
+    assert_eq!(body(&file, 0, 78), expected.concat());
 }
 
 /// Compares a table's data block and file length with fixed expected values. This catches a layout change
@@ -420,7 +432,7 @@ fn a_small_table_has_these_bytes() {
     expected.extend_from_slice(b"1\0\0\0\0\0\0\x001\0\0\0\0\0\0\x002\0\0\0\0\0\0\0");
     expected.extend_from_slice(&[1, 2, 0, 1, 2, 1]);
     expected.extend_from_slice(b"keyonetwosix");
-    expected.push(0);
+    expected.push(128);
     let crc = crc32c(&expected);
     expected.extend_from_slice(&crc.to_le_bytes());
     assert_eq!(file[..expected.len()], expected);

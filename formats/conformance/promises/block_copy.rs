@@ -4,6 +4,7 @@
 use crate::model::{ask_everything, lower_bound};
 use crate::sources;
 use crate::subject::{Content, Shared, Subject};
+use esker_table::codec::Compression;
 use esker_table::key::MAX_SEQNO;
 use esker_table::random::Random;
 use esker_table::{ReadOptions, TableError, TableReader, Trailer};
@@ -13,17 +14,18 @@ pub(crate) fn check(subject: &Subject<'_>) {
     if !subject.capabilities().block_copy {
         return;
     }
+    // A writer that compresses may decline a block that has not shrunk, to try it again.
+    let compresses = subject.options.compression != Compression::None;
+    let mut all_copied = 0;
     for content in subject.contents() {
         let written = subject.write(&content);
         for (name, source) in sources::all(&written.bytes) {
             let reader = subject.open(source);
             for copied_of_ten in [10, 5] {
                 let copied = copy(subject, &reader, &content, copied_of_ten);
-                assert!(
-                    copied > 0 || content.entries.is_empty() || copied_of_ten < 10,
-                    "{} from {name}",
-                    content.name
-                );
+                let may_be_none = content.entries.is_empty() || copied_of_ten < 10 || compresses;
+                assert!(copied > 0 || may_be_none, "{} from {name}", content.name);
+                all_copied += copied;
             }
             if let Some(last) = content.entries.last() {
                 let beyond = reader.raw_block_at(&[&last.key[..], &[0]].concat(), Trailer::FIRST);
@@ -31,6 +33,7 @@ pub(crate) fn check(subject: &Subject<'_>) {
             }
         }
     }
+    assert!(all_copied > 0, "no block is ever copied");
     refused(subject);
 }
 

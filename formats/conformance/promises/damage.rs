@@ -1,6 +1,6 @@
 //! A truncated file, or a file with a changed byte, gives correct answers or fails with `Corruption` or
-//! `Unsupported`. It never causes a panic or a wrong value. Opening arbitrary bytes may fail only with these
-//! two errors. Unfinished tables do not open.
+//! `Unsupported`. It never causes a panic or a wrong value, and `verify` finds all that fails a read. Opening
+//! arbitrary bytes may fail only with these two errors. Unfinished tables do not open.
 
 use crate::model::{ask_each, assert_typed};
 use crate::sources::{self, NEVER};
@@ -29,11 +29,11 @@ pub(crate) fn cuts(subject: &Subject<'_>) {
     }
 }
 
-pub(crate) fn flips(subject: &Subject<'_>) {
+pub(crate) fn flips(subject: &Subject<'_>, stride: usize) {
     let content = subject.small();
     let written = subject.write(&content);
     let mut random = Random::new(3);
-    for at in (0..written.bytes.len()).step_by(stride()) {
+    for at in (0..written.bytes.len()).step_by(stride) {
         for pattern in [0xff, 1 << random.index(8)] {
             let _context = Context(format!("byte {at} was changed by {pattern:#04x}"));
             let mut bytes = written.bytes.clone();
@@ -106,8 +106,14 @@ fn interrogate(subject: &Subject<'_>, bytes: &[u8], content: &Content) {
     for (source, options) in ways {
         let all = || -> Result<()> {
             let reader = subject.format.open(source)?;
-            ask_each(&reader, content, &options, collected, &mut |answer| answer.or_else(damage))?;
-            reader.verify().or_else(damage)?;
+            let mut has_failed = false;
+            ask_each(&reader, content, &options, collected, &mut |answer| {
+                has_failed |= answer.is_err();
+                answer.or_else(damage)
+            })?;
+            let verified = reader.verify();
+            assert!(!has_failed || verified.is_err(), "a read fails, but `verify` finds no damage");
+            verified.or_else(damage)?;
             reader.estimated_offset(b"f");
             reader.split_points(3).map(drop).or_else(damage)?;
             if let Some(entry) = content.entries.first() {

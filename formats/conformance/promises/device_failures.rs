@@ -106,20 +106,41 @@ pub(crate) fn writing(subject: &Subject<'_>) {
     let len = subject.write(&content).bytes.len();
     for room in 0..len {
         let out = Box::new(Full { room, out: Shared::default() });
-        let written = (|| -> Result<()> {
-            let mut writer = subject.format.writer(out, subject.options)?;
-            for entry in &content.entries {
-                writer.add(&entry.key, entry.trailer, &entry.value)?;
-            }
-            for tombstone in &content.tombstones {
-                writer.add_range_tombstone(tombstone)?;
-            }
-            writer.finish(content.collected.clone()).map(drop)
-        })();
-        match written {
+        match write_to(subject, out, &content) {
             Err(TableError::Io(_)) => {}
             Err(error) => panic!("a full disk was reported as `{error}`"),
             Ok(()) => panic!("a table of {len} bytes was written into {room}"),
         }
     }
+}
+
+/// A file that takes only a few bytes at a time, as [`Write::write`] may.
+struct Narrow(Shared);
+
+impl Write for Narrow {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        const AT_ONCE: usize = 3;
+        self.0.write(&bytes[..bytes.len().min(AT_ONCE)])
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+pub(crate) fn short_writes(subject: &Subject<'_>) {
+    let (content, out) = (subject.small(), Shared::default());
+    write_to(subject, Box::new(Narrow(out.clone())), &content).expect("the table is complete");
+    assert!(out.take() == subject.write(&content).bytes, "short writes give other bytes");
+}
+
+fn write_to(subject: &Subject<'_>, out: Box<dyn Write + Send>, content: &Content) -> Result<()> {
+    let mut writer = subject.format.writer(out, subject.options)?;
+    for entry in &content.entries {
+        writer.add(&entry.key, entry.trailer, &entry.value)?;
+    }
+    for tombstone in &content.tombstones {
+        writer.add_range_tombstone(tombstone)?;
+    }
+    writer.finish(content.collected.clone()).map(drop)
 }

@@ -2,10 +2,10 @@
 //! `Corruption`. Once the damage has passed, nothing of it is left in the reader or the cache.
 
 use super::damage::damage;
-use crate::model::{ask_each, ask_everything, entries_of};
+use crate::model::{ask_each, ask_everything, ask_get, ask_scan, entries_of};
 use crate::sources::KeepAll;
-use crate::subject::{Content, Subject, stride};
-use esker_table::{BlockSource, ByteSource, LookupKey, ReadOptions, Result, Run, Slice, TableReader};
+use crate::subject::{Content, Subject};
+use esker_table::{BlockSource, ByteSource, LookupKey, ReadOptions, Result, Run, Slice, TableReader, Verify};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -45,11 +45,11 @@ impl ByteSource for Rotting {
     }
 }
 
-pub(crate) fn check(subject: &Subject<'_>) {
+pub(crate) fn check(subject: &Subject<'_>, stride: usize) {
     let content = subject.small();
     let written = subject.write(&content);
     let collected = subject.capabilities().properties;
-    for (number, at) in (0..written.bytes.len()).step_by(STEP * stride()).enumerate() {
+    for (number, at) in (0..written.bytes.len()).step_by(STEP * stride).enumerate() {
         let is_mapped = number % 4 != 0;
         let file = Arc::new(Rotting { content: Mutex::new(Slice::copy_from(&written.bytes)), is_mapped });
         let reader = subject.open(BlockSource::with_cache(file.clone(), Arc::new(KeepAll::default()), 7));
@@ -64,6 +64,32 @@ pub(crate) fn check(subject: &Subject<'_>) {
         file.flip(at);
         if let Err(error) = ask_everything(&reader, &content, &options, collected) {
             panic!("byte {at} was changed and changed back, but the table fails: {error}");
+        }
+    }
+}
+
+/// `verify` and [`Verify::Always`] meet the damage that a reader without a cache meets.
+pub(crate) fn caches_are_bypassed(subject: &Subject<'_>) {
+    let content = subject.large();
+    let (bytes, entries) = (subject.write(&content).bytes, &content.entries);
+    let (plain, middle) = (ReadOptions::default(), &entries[entries.len() / 2]);
+    let always = plain.with_verify(Verify::Always);
+    for is_mapped in [false, true] {
+        let file = Arc::new(Rotting { content: Mutex::new(Slice::copy_from(&bytes)), is_mapped });
+        let cached = subject.open(BlockSource::with_cache(file.clone(), Arc::new(KeepAll::default()), 7));
+        let uncached = subject.open(BlockSource::new(file.clone()));
+        let get = |reader, options| ask_get(reader, entries, &middle.key, middle.trailer.seqno(), options);
+        for reader in [&cached, &uncached] {
+            get(reader, &plain).and_then(|()| reader.verify()).expect("an intact table");
+            ask_scan(reader, entries, &plain, 100).expect("an intact table");
+        }
+        *file.content() = Vec::from_iter(bytes.iter().map(|byte| !byte)).into();
+        if get(&uncached, &always).is_err() {
+            assert!(get(&cached, &always).is_err(), "a lookup with `Verify::Always` answers from the cache");
+            assert!(cached.verify().is_err(), "`verify` takes blocks from the cache");
+            let mut cursor = cached.cursor(&always);
+            let sought = cursor.seek(&middle.key, middle.trailer, &mut Run::new(), 1);
+            assert!(sought.is_err(), "a cursor with `Verify::Always` answers from the cache");
         }
     }
 }

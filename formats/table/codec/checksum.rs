@@ -14,6 +14,23 @@ pub fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc, bytes)
 }
 
+/// The checksum of a whole table, so far: its XXH3-64. A CRC would not do. That of bytes which end with their
+/// own CRC is always the same, so it could not tell one intact block from another.
+#[derive(Clone, Default)]
+pub struct TableChecksum(xxhash_rust::xxh3::Xxh3Default);
+
+impl TableChecksum {
+    /// Adds the next bytes of the table.
+    pub fn add(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// The checksum of all bytes that were added.
+    pub fn value(&self) -> u64 {
+        self.0.digest()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

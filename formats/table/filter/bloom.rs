@@ -5,7 +5,7 @@
 //!   │ line 64B │ line 64B │ ... │ probes k  u8 │      no keys: no bytes
 //!   └──────────┴──────────┴─────┴──────────────┘
 //!   line  = (high half of the hash × number of lines) >> 32
-//!   probe = the top nine bits of the low half; after each probe the low half is multiplied by 0x9e3779b9
+//!   probe = (low half × bits of a line) >> 32; after each probe the low half is multiplied by 0x9e3779b9
 //! ```
 //!
 //! So a lookup has one cache miss instead of k. For the same rate of false positives, the filter needs about
@@ -52,35 +52,50 @@ impl BloomBuilder {
         if self.hashes.is_empty() || bits_per_key == 0 {
             0
         } else {
-            lines(self.hashes.len(), bits_per_key) * LINE + 1
+            lines(self.hashes.len(), bits_per_key, LINE) * LINE + 1
         }
     }
 
     /// Builds the filter.
     pub fn build(&self, bits_per_key: u32) -> Vec<u8> {
+        let Some((lines, probes)) = self.build_lines(bits_per_key, LINE) else { return Vec::new() };
+        let mut filter = lines.into_flattened();
+        filter.push(probes as u8);
+        filter
+    }
+
+    /// Builds lines of which only the first `used` bytes have bits, and returns them with the number of
+    /// probes. `None` if there are no keys or no bits.
+    pub fn build_lines(&self, bits_per_key: u32, used: usize) -> Option<(Vec<[u8; LINE]>, u32)> {
         if self.hashes.is_empty() || bits_per_key == 0 {
-            return Vec::new();
+            return None;
         }
-        let lines = lines(self.hashes.len(), bits_per_key);
+        let count = lines(self.hashes.len(), bits_per_key, used);
         let probes = probes(bits_per_key);
-        let mut filter = vec![0; lines * LINE + 1];
+        let mut lines = vec![[0; LINE]; count];
         for &hash in &self.hashes {
-            let at = line_of(hash, lines as u32) as usize * LINE;
-            let line = &mut filter[at..at + LINE];
-            let mut h = hash as u32;
-            for _ in 0..probes {
-                let bit = (h >> 23) as usize;
+            let line = &mut lines[line_of(hash, count as u32) as usize];
+            for bit in bits_of(hash, probes, used) {
                 line[bit / 8] |= 1 << (bit % 8);
-                h = h.wrapping_mul(MULTIPLIER);
             }
         }
-        filter[lines * LINE] = probes as u8;
-        filter
+        Some((lines, probes))
     }
 }
 
-fn lines(keys: usize, bits_per_key: u32) -> usize {
-    (keys as u64 * u64::from(bits_per_key)).div_ceil(LINE as u64 * 8).clamp(1, u64::from(u32::MAX)) as usize
+/// The bits that stand for a key in a line of `bytes` bytes.
+#[inline(always)]
+fn bits_of(hash: u64, probes: u32, bytes: usize) -> impl Iterator<Item = usize> {
+    let mut low = hash as u32;
+    (0..probes).map(move |_| {
+        let bit = (u64::from(low) * (bytes as u64 * 8)) >> 32;
+        low = low.wrapping_mul(MULTIPLIER);
+        bit as usize
+    })
+}
+
+fn lines(keys: usize, bits_per_key: u32, used: usize) -> usize {
+    (keys as u64 * u64::from(bits_per_key)).div_ceil(used as u64 * 8).clamp(1, u64::from(u32::MAX)) as usize
 }
 
 /// Returns the number of probes per key. The optimum is `bits_per_key` × ln 2 for a classic Bloom filter, and
@@ -99,19 +114,12 @@ pub fn line_of(hash: u64, lines: u32) -> u32 {
 /// Returns whether a key with `hash` may have been added. `line` is the filter line that `line_of` chose for
 /// the hash. Always returns `true` if `probes` is larger than any builder would use.
 #[inline]
-pub fn line_may_contain(line: &[u8; LINE], probes: u32, hash: u64) -> bool {
+pub fn line_may_contain<const BYTES: usize>(line: &[u8; BYTES], probes: u32, hash: u64) -> bool {
     if probes > MAX_PROBES {
         return true;
     }
-    let mut h = hash as u32;
-    for _ in 0..probes {
-        let bit = (h >> 23) as usize;
-        if line[bit / 8] & (1 << (bit % 8)) == 0 {
-            return false;
-        }
-        h = h.wrapping_mul(MULTIPLIER);
-    }
-    true
+    // Without an early end, which the processor cannot predict.
+    bits_of(hash, probes, BYTES).fold(1, |all, bit| all & line[bit / 8] >> (bit % 8)) == 1
 }
 
 /// Whether a key with this hash may have been added. `true` for a filter that is empty or malformed.

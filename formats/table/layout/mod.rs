@@ -12,6 +12,7 @@
 //! | part | what it is |
 //! |---|---|
 //! | [`stored`] | the frame of a block: compression and checksum |
+//! | [`pieces`] | blocks of which a lookup verifies only a part |
 //! | [`sections`] | where each part of a table lies |
 //! | [`lines`] | cache lines in pages that are verified one at a time |
 //! | [`tombstones`] | the block with a table's range tombstones |
@@ -31,6 +32,7 @@ pub mod entries;
 pub mod gap;
 pub mod lines;
 pub mod output;
+pub mod pieces;
 pub mod position;
 pub mod readahead;
 pub mod sections;

@@ -3,7 +3,7 @@
 
 use super::lines::{alignment, paginate};
 use super::sections::{self, Section, Sections};
-use super::stored;
+use super::stored::{self, Flags, Storage};
 use crate::codec::Compression;
 use crate::codec::compression::MAX_PLAIN_LEN;
 use crate::footer::{FOOTER_LEN, Features, Footer};
@@ -53,23 +53,37 @@ impl<'a> Output<'a> {
     }
 
     /// Writes a stored block: the body, compressed if that is worthwhile, in a frame with its checksum.
-    /// Returns the offset, the stored length and the compression byte.
+    /// Returns the offset, the stored length and the number of the compression.
     ///
     /// # Errors
     /// As [`write`](Output::write).
     pub fn write_block(&mut self, body: &[u8], compression: Compression) -> Result<(u64, u32, u8)> {
+        let (offset, len, flags) = self.write_block_as(body, Storage::Whole(compression), false)?;
+        Ok((offset, len, flags.tag()))
+    }
+
+    /// Like [`write_block`](Output::write_block), with the arguments and the result of [`stored::seal_as`].
+    ///
+    /// # Errors
+    /// As [`write`](Output::write).
+    pub fn write_block_as(
+        &mut self,
+        body: &[u8],
+        storage: Storage,
+        has_entries: bool,
+    ) -> Result<(u64, u32, Flags)> {
         if let Err(error) = stored::make_room(body.len(), &mut self.framed) {
             self.failed = true;
             return Err(TableError::Io(error));
         }
         let mut framed = std::mem::take(&mut self.framed);
-        let tag = stored::seal(body, compression, &mut framed);
+        let flags = stored::seal_as(body, storage, has_entries, &mut framed);
         let written = self.write(&framed);
         let len = framed.len() as u32;
         // A long block is usually followed by another.
         framed.shrink_to(KEPT.max(2 * body.len()));
         self.framed = framed;
-        Ok((written?, len, tag))
+        Ok((written?, len, flags))
     }
 
     /// Writes a section that is a single stored block. The meaning of `extra` depends on the kind.

@@ -7,7 +7,7 @@ use esker_table::footer::{FOOTER_LEN, Features, Footer};
 use esker_table::{BlockSource, Kind, Result, TableError, TableFormat, TableReader, Trailer, WriteOptions};
 use std::io::Write;
 use std::sync::{Arc, Mutex};
-use third_party_format::Chunked;
+use whole_table_format::Chunked;
 
 /// A sink for the bytes of a table, which the test can change afterwards.
 #[derive(Clone, Default)]

@@ -5,8 +5,8 @@
 //! of that. Which is smaller depends on the data. So from time to time, a *trial* encodes one block in both
 //! layouts. Its blocks are not written.
 
+use super::builder::RowsBuilder;
 use crate::block_builder::BlockBuilder;
-use crate::dict::RowsBuilder;
 use esker_table::codec::Compression;
 use esker_table::key::Kind;
 use esker_table::layout::stored;
@@ -25,7 +25,7 @@ const PERIOD: usize = 512 << 10;
 const MAX_KEY_BYTES: usize = 32 << 10;
 
 /// Chooses the layout of the next entries.
-pub(crate) struct LayoutChoice {
+pub(super) struct LayoutChoice {
     block_size: usize,
     wants_columns: bool,
     /// The bytes of keys and values until the next trial.
@@ -35,19 +35,19 @@ pub(crate) struct LayoutChoice {
 
 impl LayoutChoice {
     /// The choice for a table with rows. Without compression, it is always rows.
-    pub(crate) fn new(block_size: usize, compression: Compression) -> LayoutChoice {
+    pub(super) fn new(block_size: usize, compression: Compression) -> LayoutChoice {
         let rest = if compression == Compression::Lz4 { 0 } else { usize::MAX };
         LayoutChoice { block_size, wants_columns: false, rest, trial: None }
     }
 
     #[inline]
-    pub(crate) fn wants_columns(&self) -> bool {
+    pub(super) fn wants_columns(&self) -> bool {
         self.wants_columns
     }
 
     /// Notes the entry after that with the key `last_key`.
     #[inline]
-    pub(crate) fn add(&mut self, last_key: &[u8], user_key: &[u8], trailer: Trailer, value: &[u8]) {
+    pub(super) fn add(&mut self, last_key: &[u8], user_key: &[u8], trailer: Trailer, value: &[u8]) {
         self.rest = self.rest.saturating_sub(user_key.len() + value.len());
         if self.rest == 0
             && let Some(wants_columns) = self.try_with(last_key, user_key, trailer, value)

@@ -7,7 +7,7 @@ use esker::{Builder, Db, Error, KeyspaceOptions};
 use esker_table::TableFormat;
 use std::path::Path;
 use std::sync::Arc;
-use third_party_format::{Chunked, ID, NAME};
+use whole_table_format::{Chunked, ID, NAME};
 
 fn options() -> KeyspaceOptions {
     KeyspaceOptions::new().format(ByLevel::all(NAME.to_owned()))

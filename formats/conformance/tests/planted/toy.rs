@@ -1,13 +1,11 @@
-//! Tests of the conformance suite itself. A small format with few capabilities must pass. The tests then give
-//! that format one deliberate defect at a time, and the suite must detect each one.
+//! A small format with few capabilities, which must pass. The test then gives it one defect at a time.
 //!
 //! ```text
 //!   entries: key length u32 │ value length u32 │ trailer u64 │ key │ value        repeated
 //!   then:    CRC32C of all that u32 │ "TOYTABLE"
 //! ```
 
-#![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
-
+use crate::{Promise, assert_found};
 use esker_table::codec::checksum::crc32c;
 use esker_table::codec::varint::Reader;
 use esker_table::key::{self, Kind, MAX_KEY_LEN, MAX_VALUE_LEN};
@@ -16,9 +14,8 @@ use esker_table::{
     ReadOptions, Result, Run, Slice, TableCursor, TableError, TableFormat, TableReader, TableSummary,
     TableWriter, Trailer, WriteOptions,
 };
-use esker_table_conformance::{Subject, conformance};
+use esker_table_conformance::conformance;
 use std::io::Write;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 /// A deliberate defect of the format.
@@ -274,11 +271,11 @@ impl TableReader for ToyTable {
     }
 
     fn verify(&self) -> Result<()> {
-        Ok(())
+        if self.right { Ok(()) } else { Err(TableError::corruption(0, "no toy table")) }
     }
 
     fn heap_bytes(&self) -> usize {
-        size_of_val(&self.entries[..]) + size_of::<ToyTable>()
+        size_of_val(&self.entries[..]) + size_of::<ToyTable>() + self.len as usize
     }
 
     fn describe(&self, line: &mut dyn FnMut(String)) -> Result<()> {
@@ -360,41 +357,34 @@ impl TableCursor for ToyCursor {
 conformance!(toy, TOY, WriteOptions::default());
 conformance!(without_versions, Toy { versions: false, ..TOY }, WriteOptions::default());
 
-/// A defect, the conformance check that must detect it, and a name for that check.
-type Case = (Defect, fn(&Subject<'_>), &'static str);
-
 #[test]
 fn every_defect_is_found() {
     use esker_table_conformance as suite;
-    let cases: &[Case] = &[
-        (Defect::OrderUnchecked, suite::order_is_enforced, "order"),
-        (Defect::SnapshotIgnored, suite::lookups_see_their_snapshot, "snapshots"),
-        (Defect::ChecksumUnchecked, suite::a_changed_byte_is_damage, "flips"),
-        (Defect::DamagePanics, suite::a_changed_byte_is_damage, "panics"),
-        (Defect::StepsBackTooFar, suite::cursors_follow_the_model, "prev"),
-        (Defect::StepsBackTooFar, suite::round_trip, "backwards"),
-        (Defect::SeekSkipsEqual, suite::cursors_follow_the_model, "seek"),
-        (Defect::DeviceErrorAsCorruption, suite::a_failing_device_is_told, "device"),
-        (Defect::WriteErrorSwallowed, suite::a_full_disk_is_told, "full disk"),
-        (Defect::EstimateConstant, suite::sizes_are_estimated, "offsets"),
-        (Defect::SizeWrong, suite::sizes_are_estimated, "sizes"),
-        (Defect::SplitAtFirst, suite::split_points_cut_evenly, "split points"),
-        (Defect::FilterDenies, suite::filters_deny_no_key, "filter"),
-        (Defect::TimeInBytes, suite::equal_input_gives_equal_bytes, "equal bytes"),
-        (Defect::BoundsForgotten, suite::properties_tell_the_truth, "properties"),
-        (Defect::OpensUnfinished, suite::an_unfinished_file_is_no_table, "unfinished files"),
-        (Defect::RecognizesAnything, suite::no_other_file_is_recognized, "foreign files"),
-        (Defect::SalvagesDamage, suite::salvage_invents_nothing, "salvage"),
-        (Defect::LookupsUnverified, suite::a_changed_byte_is_damage, "lookups in damage"),
-        (Defect::TouchesUnpopulated, suite::a_failing_device_is_told, "maps"),
-        (Defect::AnswersFromMap, suite::damage_after_a_read_is_damage, "later damage"),
-        (Defect::TombstoneTaken, suite::range_tombstones_come_back, "tombstones"),
+    let cases: &[(Defect, Promise)] = &[
+        (Defect::OrderUnchecked, suite::order_is_enforced),
+        (Defect::SnapshotIgnored, suite::lookups_see_their_snapshot),
+        (Defect::ChecksumUnchecked, suite::a_changed_byte_is_damage),
+        (Defect::DamagePanics, suite::a_changed_byte_is_damage),
+        (Defect::StepsBackTooFar, suite::cursors_follow_the_model),
+        (Defect::StepsBackTooFar, suite::round_trip),
+        (Defect::SeekSkipsEqual, suite::cursors_follow_the_model),
+        (Defect::DeviceErrorAsCorruption, suite::a_failing_device_is_told),
+        (Defect::WriteErrorSwallowed, suite::a_full_disk_is_told),
+        (Defect::EstimateConstant, suite::sizes_are_estimated),
+        (Defect::SizeWrong, suite::sizes_are_estimated),
+        (Defect::SplitAtFirst, suite::split_points_cut_evenly),
+        (Defect::FilterDenies, suite::filters_deny_no_key),
+        (Defect::TimeInBytes, suite::equal_input_gives_equal_bytes),
+        (Defect::BoundsForgotten, suite::properties_tell_the_truth),
+        (Defect::OpensUnfinished, suite::an_unfinished_file_is_no_table),
+        (Defect::RecognizesAnything, suite::no_other_file_is_recognized),
+        (Defect::SalvagesDamage, suite::salvage_invents_nothing),
+        (Defect::LookupsUnverified, suite::a_changed_byte_is_damage),
+        (Defect::TouchesUnpopulated, suite::a_failing_device_is_told),
+        (Defect::AnswersFromMap, suite::damage_after_a_read_is_damage),
+        (Defect::TombstoneTaken, suite::range_tombstones_come_back),
     ];
-    for (defect, promise, name) in cases {
-        let format = Toy { defect: *defect, ..TOY };
-        let options = WriteOptions::default();
-        let held =
-            catch_unwind(AssertUnwindSafe(|| promise(&Subject { format: &format, options: &options })));
-        assert!(held.is_err(), "{defect:?} passes the promise on {name}");
+    for &(defect, promise) in cases {
+        assert_found(&Toy { defect, ..TOY }, promise);
     }
 }

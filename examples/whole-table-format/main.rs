@@ -1,19 +1,19 @@
 //! Uses a custom table format: registers it, selects it for a keyspace, and then works as usual.
 //!
-//! `third-party-format [DIRECTORY]` creates the store there and keeps it. Without an argument it uses a
+//! `whole-table-format [DIRECTORY]` creates the store there and keeps it. Without an argument it uses a
 //! temporary directory.
 
 use esker::options::ByLevel;
 use esker::{Db, KeyspaceOptions};
 use std::path::Path;
 use std::sync::Arc;
-use third_party_format::{Chunked, NAME};
+use whole_table_format::{Chunked, NAME};
 
 fn main() -> esker::Result<()> {
     if let Some(dir) = std::env::args_os().nth(1) {
         return tell(Path::new(&dir));
     }
-    let dir = std::env::temp_dir().join(format!("third-party-format-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("whole-table-format-{}", std::process::id()));
     tell(&dir)?;
     Db::destroy(&dir)
 }

@@ -195,7 +195,10 @@ impl TableReader for Table {
 
     fn heap_bytes(&self) -> usize {
         let keys: usize = self.chunks.iter().map(|c| c.first.capacity()).sum();
-        size_of::<Table>() + self.chunks.capacity() * size_of::<Handle>() + keys
+        size_of::<Table>()
+            + self.chunks.capacity() * size_of::<Handle>()
+            + keys
+            + self.properties.heap_bytes()
     }
 
     fn describe(&self, line: &mut dyn FnMut(String)) -> Result<()> {
