@@ -1,7 +1,7 @@
 //! The server and the command line of Esker: all code of the binary `esker`.
 //!
-//! This is a library only because fuzz targets and tests cannot link a binary. Other programs should not use
-//! it: its interface may change at any time.
+//! A program with table formats of its own gets the whole command from [`main_with`]. All else is public only
+//! for fuzz targets and tests, and may change at any time.
 
 #![forbid(unsafe_code)]
 
@@ -29,9 +29,10 @@ pub mod rpc;
 mod runtime;
 mod server;
 mod serving;
+mod table_formats;
 mod tasks;
 mod tls;
 mod warnings;
 
-pub use cli::main;
+pub use cli::{main, main_with};
 pub use resp::fuzz_requests;

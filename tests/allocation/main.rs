@@ -81,14 +81,15 @@ fn gets_from_tables(format: &str, compression: Compression, table_io: TableIo) -
 #[test]
 fn a_get_from_a_cached_block_allocates_nothing() {
     assert_eq!(gets_from_tables("block", Compression::Lz4, TableIo::Mmap), 0);
+    assert_eq!(gets_from_tables("block", Compression::None, TableIo::Mmap), 0);
     for format in ["block", "dict"] {
-        assert_eq!(gets_from_tables(format, Compression::None, TableIo::Mmap), 0);
         assert_eq!(gets_from_tables(format, Compression::None, TableIo::Pread), 0);
     }
 }
 
 #[test]
-fn a_get_of_a_compressed_value_allocates_only_the_value() {
+fn a_get_from_pieces_allocates_only_the_value() {
+    assert_eq!(gets_from_tables("dict", Compression::None, TableIo::Mmap), PUTS);
     assert_eq!(gets_from_tables("dict", Compression::Lz4, TableIo::Mmap), PUTS);
 }
 

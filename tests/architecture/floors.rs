@@ -8,15 +8,15 @@ use std::collections::BTreeSet;
 const FLOORS: &[(&str, &str)] = &[
     (
         "formats/block",
-        "block block_starts handle packing sections < block_builder filter < dict index < data_block layout_choice < loader writer < \
-         reader salvage < index_walk < cursor verify < table_reader",
+        "block block_starts handle packing sections version < block_builder body filter < codec index < columns loader \
+         table_file < dict reader writer < index_walk salvage < cursor parts verify < table_reader < format",
     ),
-    ("formats/block/dict", "values < rows < builder"),
+    ("formats/block/dict", "values < rows < builder < layout_choice < codec"),
     ("formats/conformance", "sources < subject < model < promises"),
     (
         "formats/conformance/promises",
-        "block_copy cursor damage device_failures equal_bytes estimates filter lookups order properties \
-         range_tombstones round_trip salvage sources_agree split_points < later_damage",
+        "block_copy cursor damage device_failures equal_bytes estimates features filter limits lookups memory order \
+         properties range_tombstones round_trip salvage sources_agree split_points < later_damage",
     ),
     ("formats/leveldb", "block_based < filter < writer"),
     (
@@ -34,10 +34,10 @@ const FLOORS: &[(&str, &str)] = &[
         "error format_id key random slice stripes < codec cursor range_tombstone source < footer properties < layout \
          writer < filter reader < counted format",
     ),
-    ("formats/table/codec", "checksum error lz4 varint < zstandard < compression"),
+    ("formats/table/codec", "checksum error lz4 varint < short_checksums zstandard < compression"),
     (
         "formats/table/layout",
-        "cuts position stored window < lines sections < gap output tail < readahead tombstones < \
+        "cuts pieces position window < stored < lines sections < gap output tail < readahead tombstones < \
          entries",
     ),
     (
@@ -122,7 +122,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/tables",
-        "admission new_files prefix_filter read_mode segment sharded table < pair_cache registry < block_cache table_file < shared_cache table_cache < level_view",
+        "admission new_files prefix_filter read_mode segment sharded table verification < pair_cache registry < block_cache table_file < shared_cache table_cache < level_view",
     ),
     ("src/engine/tables/segment", "index < salvage values < cursor < reader"),
     ("src/engine/tools", "checkpoint inspect table_writer < repair verify < backup"),
@@ -298,7 +298,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/server",
-        "addresses log machine metrics proto tasks < tls < config node < limited_listener < access database \
+        "addresses log machine metrics proto table_formats tasks < tls < config node < limited_listener < access database \
          serving warnings < rpc < clients < events < server < backup keyspaces < commands health < http resp < demo \
          runtime < cli",
     ),

@@ -44,6 +44,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "esker-redis",
             "esker-replicated",
             "esker-s3",
+            "esker-table",
             "esker-tools",
         ],
     ),
@@ -52,12 +53,14 @@ const CRATES: &[(&str, &[&str])] = &[
     ("src/s3", &["esker"]),
     ("src/tools", &["esker"]),
     // This example must use only published crates.
-    ("examples/third-party-format", &["esker", "esker-table"]),
+    ("examples/third-party-format", &["esker-format-block", "esker-table"]),
+    ("examples/whole-table-format", &["esker", "esker-table"]),
 ];
 
 /// The only files with `unsafe` code. Each explains at its top why that is sound.
 const UNSAFE_FILES: &[&str] = &[
     "formats/table/codec/lz4.rs",
+    "formats/table/codec/short_checksums.rs",
     "formats/table/slice.rs",
     "src/engine/fork.rs",
     "src/engine/fs/mapped_log.rs",

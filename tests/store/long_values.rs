@@ -323,7 +323,7 @@ fn a_filter_or_another_format_gets_the_values_back() {
         }
     }
     let format = |name: &str| KeyspaceOptions::new().format(ByLevel::all(name.to_owned()));
-    for options in [KeyspaceOptions::new().filter(Arc::new(Odd)), format("block"), format("plain")] {
+    for options in [KeyspaceOptions::new().filter(Arc::new(Odd)), format("leveldb"), format("rocksdb")] {
         let mut store = Store::filled(leveled());
         store.content.retain(|_, value| options.filter.is_none() || value[LEN - 1] % 2 == 1);
         store.db.set_options(options).and_then(|()| store.db.compact(..)).unwrap();
@@ -433,10 +433,10 @@ fn a_value_table_that_cannot_be_opened_keeps_its_values_when_it_is_given_up() {
 
 #[test]
 fn values_come_back_by_themselves_in_small_steps() {
-    let plain = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
+    let foreign = KeyspaceOptions::new().format(ByLevel::all("rocksdb".to_owned()));
     // The steps follow the size of tables, and FIFO's are larger than this store.
     let fifo = KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 2 * LIVE });
-    for (options, most) in [(plain, LIVE / 10), (fifo, LIVE)] {
+    for (options, most) in [(foreign, LIVE / 10), (fifo, LIVE)] {
         let store = Store::filled(leveled());
         store.db.set_options(options).unwrap();
         let mut written = store.db.stats().compaction_bytes;

@@ -19,6 +19,7 @@ mod fetches;
 mod fifo;
 #[cfg(unix)]
 mod forks;
+mod guarded_formats;
 mod hot_pairs;
 mod in_memory;
 mod in_use;

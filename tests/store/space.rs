@@ -222,7 +222,8 @@ fn seeks_that_meet_several_runs_get_them_compacted() {
     let env = SimEnv::new();
     let db = open(&env, CompactionStrategy::default());
     // Tables of pointers would be compacted without any seek.
-    db.set_options(KeyspaceOptions::new().format(esker::options::ByLevel::all("block".to_owned()))).unwrap();
+    db.set_options(KeyspaceOptions::new().format(esker::options::ByLevel::all("leveldb".to_owned())))
+        .unwrap();
     fill(&db, 1);
     db.compact(..).unwrap();
     for key in [0u32, KEYS - 1] {

@@ -169,6 +169,7 @@ impl StoreChoice {
             table_io(if self.pread { TableIo::Pread } else { TableIo::Mmap }),
             durability(durability(self.synced)),
             table_format(Arc::new(Bare)),
+            table_format(Arc::new(third_party_format::COLUMNAR)),
             reserve_space(self.reserves),
             stop_if_removed(self.switches & 2 != 0),
             keep_changed_options(self.switches != 5),
@@ -187,7 +188,7 @@ pub(crate) fn durability(synced: bool) -> Durability {
 }
 
 /// The table formats to choose from.
-const FORMATS: [&str; 7] = ["dict", "plain", "block", bare::NAME, "dict", "plain", "block"];
+const FORMATS: [&str; 7] = ["dict", "plain", "block", bare::NAME, "dict", "plain", "columnar"];
 
 /// The kind of a typed keyspace of bytes.
 pub const TYPED: &str = "typed bytes -> bytes";

@@ -204,8 +204,8 @@ impl Builder {
     }
 
     /// Adds a table format to the built-in ones. Tables of this format can then be read, and
-    /// [`KeyspaceOptions::format`] can name it. A store does not open if it has a table of an unknown format.
-    /// The format may take the name of any built-in one but `block` and `plain`.
+    /// [`KeyspaceOptions::format`] can name it. A store with a table of an unknown format opens only for
+    /// reading. The format may take the name of any built-in one but `block` and `plain`.
     pub fn table_format(mut self, format: Arc<dyn TableFormat>) -> Self {
         self.settings.formats.push(format);
         self

@@ -35,6 +35,10 @@ fn is_rewritable(core: &Core, meta: &Arc<FileMeta>) -> Result<bool> {
     let slot = core.caches.tables.slot(meta);
     let table = slot.table()?;
     table.verify_as_open()?;
+    // A copy would give the wrong bytes a right checksum.
+    if slot.has_unnoticed_damage() {
+        return Ok(false);
+    }
     // Only a newer version of the engine can rewrite a table that is read-only.
     Ok(!table.properties().read_only)
 }

@@ -14,7 +14,7 @@ use crate::scrub::{Listed, PacedFile, Pass, Queue};
 use crate::sorted::sort_by_key;
 use crate::store::Core;
 use crate::sync::std_try_lock;
-use esker_table::BlockSource;
+use crate::tables::verify_table;
 use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -144,15 +144,16 @@ pub(crate) fn save_removed_files(core: &Core) -> Result<()> {
 fn verify(core: &Core, table: &Target, requests: u64) -> Result<()> {
     let survey = core.survey();
     let Some(meta) = table.listed.upgrade().or_else(|| table.meta()) else { return Ok(()) };
-    let (format, file) = core.caches.tables.open_direct(&meta)?;
+    let (format, checksum) = (core.formats.by_id(meta.format), meta.checksum);
+    let file = core.caches.tables.open_direct(&meta)?;
     let file = Arc::new(PacedFile::new(file, &meta.guard, core.scrubber.clone(), requests));
     let path = core.caches.tables.path(table.number);
     // This is the first read of the step, so it does not wait.
     let plain = core.store.keys().open_table(file.clone(), &path, meta.key_source.as_ref());
     drop((meta, survey));
     let verdict = plain.and_then(|plain| {
-        let reader = format.open(BlockSource::new(plain));
-        reader.and_then(|reader| reader.verify()).map_err(|error| Error::table(&path, error))
+        verify_table(plain, format.map(|format| &**format), checksum)
+            .map_err(|error| Error::table(&path, error))
     });
     if file.is_abandoned() { Err(Error::Closed) } else { verdict }
 }

@@ -10,14 +10,16 @@ use crate::value_tables::value_compression;
 /// them.
 const LAYOUT: &str = "esker.layout";
 
-/// The property for a table of this level. Its text is only ever compared.
+/// The property for a table of this level. Its text is only ever compared. The version makes a manual
+/// compaction rewrite the tables of earlier releases, which in any format lack a checksum.
 pub(super) fn of_table(options: &KeyspaceOptions, level: usize) -> (String, Vec<u8>) {
     let (format, compression, filter_bits) =
         (options.format.at(level), options.compression.at(level), options.filter_bits.at(level));
     let text = format!(
-        "{format} {compression:?} {filter_bits} {} {}",
+        "{format} {compression:?} {filter_bits} {} {} {}",
         options.block_bytes,
-        options.keeps_values_apart()
+        options.keeps_values_apart(),
+        esker_format_block::VERSION
     );
     (LAYOUT.to_owned(), text.into_bytes())
 }

@@ -145,9 +145,13 @@ impl JobContext<'_> {
     }
 
     fn write_options(&self, level: usize) -> esker_table::WriteOptions {
-        esker_table::WriteOptions::default()
-            // If tables are read by pread, most blocks should lie within one page of the page cache.
-            .with_fit_pages(self.tables.read_mode().is_pread())
+        let mut options = esker_table::WriteOptions::default();
+        if self.tables.read_mode().is_pread() {
+            // Most blocks should lie within one page of the page cache. Long partitions keep the roots of
+            // the indexes small, which are all in memory.
+            options = options.with_fit_pages(true).with_index_block_size(esker_table::layout::lines::PAGE);
+        }
+        options
             .with_compression(*self.options.compression.at(level))
             .with_filter_bits(*self.options.filter_bits.at(level))
             .with_block_size(self.options.block_bytes)

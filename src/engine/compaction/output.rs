@@ -135,7 +135,7 @@ impl<'a> Outputs<'a> {
     }
 
     /// Lets the tables take the entries of `tables`, and moves their `values`. Falls back to the `block`
-    /// format if pointers may be left, and the configured format is a program's own.
+    /// format if pointers may be left, and the configured format cannot hold them.
     pub(crate) fn for_pointers_of<'t>(
         mut self,
         mut tables: impl Iterator<Item = &'t Arc<FileMeta>>,
@@ -145,7 +145,7 @@ impl<'a> Outputs<'a> {
             Some(values) => !values.moves_all_of(tables),
             None => tables.any(|table| !table.pointers.is_empty()),
         };
-        if are_left && ![FormatId::DICT, FormatId::BLOCK, FormatId::PLAIN].contains(&self.format.id()) {
+        if are_left && !self.format.capabilities().pointers {
             self.format = self.context.registry.by_name("block")?.clone();
         }
         self.old_values = values;

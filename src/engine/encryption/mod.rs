@@ -40,4 +40,4 @@ pub(crate) use cipher::{CHECK_LEN, Cipher, Nonce, SALT_LEN, TAG_LEN};
 pub(crate) use keyring::{KeyId, Keyring, PLAIN, WrappedKeys};
 pub(crate) use keys::{KeyUse, Keys, needs_key};
 pub use master::{KeyWrapper, MasterKey};
-pub(crate) use table::{KeySource, Salvageable, TableOutput};
+pub(crate) use table::{FinishedFile, KeySource, Salvageable, TableOutput};

@@ -10,6 +10,7 @@ use super::keys::{KeyUse, Keys};
 use super::pages::{PageWriter, Pages};
 use crate::error::{Error, Result};
 use crate::fs::{Env, WritableFile, again_if_interrupted};
+use esker_table::codec::checksum::TableChecksum;
 use esker_table::footer::{FOOTER_LEN, Features, Footer, MAGIC};
 use esker_table::{BlockSource, ByteSource, FormatId};
 use std::io;
@@ -81,6 +82,15 @@ fn tail(file: &dyn ByteSource, path: &Path) -> Result<Vec<u8>> {
 pub(crate) struct TableOutput {
     pub(crate) file: Box<dyn WritableFile>,
     encrypting: Option<(PageWriter, KeySource, [u8; FOOTER_LEN])>,
+    checksum: TableChecksum,
+}
+
+/// What the MANIFEST records of a complete [`TableOutput`].
+pub(crate) struct FinishedFile {
+    pub(crate) len: u64,
+    pub(crate) key_source: Option<KeySource>,
+    /// The checksum of the plain bytes.
+    pub(crate) checksum: u64,
 }
 
 impl TableOutput {
@@ -91,22 +101,25 @@ impl TableOutput {
             let footer = key_source.footer(&cipher);
             (PageWriter::new(cipher), key_source, footer)
         });
-        Ok(TableOutput { file: env.create(path)?, encrypting })
+        Ok(TableOutput { file: env.create(path)?, encrypting, checksum: TableChecksum::default() })
     }
 
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.checksum.add(bytes);
         match &mut self.encrypting {
             Some((pages, ..)) => pages.append(&*self.file, bytes),
             None => again_if_interrupted(|| self.file.append(bytes)),
         }
     }
 
-    /// Ends a table of `plain_len` bytes. Returns the length of its file, and its key source. Nothing may be
-    /// appended afterwards.
-    pub(crate) fn finish(&mut self, plain_len: u64) -> io::Result<(u64, Option<KeySource>)> {
-        let Some((pages, key_source, footer)) = self.encrypting.take() else { return Ok((plain_len, None)) };
-        let tags = pages.finish(&*self.file, &footer)?;
-        Ok((plain_len + tags + FOOTER_LEN as u64, Some(key_source)))
+    /// Ends a table of `plain_len` bytes. Nothing may be appended afterwards.
+    pub(crate) fn finish(&mut self, plain_len: u64) -> io::Result<FinishedFile> {
+        let mut finished = FinishedFile { len: plain_len, key_source: None, checksum: self.checksum.value() };
+        if let Some((pages, key_source, footer)) = self.encrypting.take() {
+            finished.len += pages.finish(&*self.file, &footer)? + FOOTER_LEN as u64;
+            finished.key_source = Some(key_source);
+        }
+        Ok(finished)
     }
 }
 

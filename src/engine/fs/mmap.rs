@@ -27,7 +27,7 @@
 use super::{no_wait, within};
 #[cfg(unix)]
 use esker_table::Advice;
-use esker_table::{ByteSource, Slice};
+use esker_table::{ByteSource, Mapped, Slice};
 use std::fs::File;
 #[cfg(target_os = "linux")]
 use std::fs::Metadata;
@@ -92,6 +92,19 @@ impl SeenPages {
         }
         let words = len.div_ceil(size * STRETCH).div_ceil(64);
         SeenPages { size, seen: (0..words).map(|_| AtomicU64::new(0)).collect() }
+    }
+
+    /// Whether all pages of a short range are remembered. Each lookup asks that several times.
+    #[inline]
+    fn has_seen(&self, range: &Range<usize>) -> bool {
+        let Some(shift) = (self.size * STRETCH).checked_ilog2() else { return false };
+        let is_seen = |offset: usize| {
+            let number = offset >> shift;
+            self.seen
+                .get(number / 64)
+                .is_some_and(|word| word.load(Ordering::Relaxed) & 1 << (number % 64) != 0)
+        };
+        range.len() <= LONG_READ && is_seen(range.start) && is_seen(range.end.saturating_sub(1))
     }
 }
 
@@ -178,6 +191,17 @@ impl ByteSource for MappedFile {
 
     fn is_mapped(&self) -> bool {
         true
+    }
+
+    #[inline]
+    fn mapped(&self, offset: u64, len: usize) -> io::Result<Option<Mapped<'_>>> {
+        let range = within(self.len(), offset, len as u64)?;
+        #[cfg(target_os = "linux")]
+        if self.pages.has_seen(&range) {
+            return Ok(Some(Mapped::new(&self.bytes[range])));
+        }
+        self.populate(offset, len)?;
+        Ok(Some(Mapped::new(&self.bytes[range])))
     }
 
     #[cfg(target_os = "linux")]

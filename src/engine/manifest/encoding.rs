@@ -80,6 +80,7 @@ mod file_tag {
     pub(super) const POINTERS: u64 = 19;
     pub(super) const VALUE_BYTES: u64 = 20;
     pub(super) const KEY_SOURCE: u64 = 21;
+    pub(super) const CHECKSUM: u64 = 22;
 }
 
 /// Why bytes are not a valid edit.
@@ -331,6 +332,7 @@ fn encode_file(meta: &FileMeta, out: &mut Vec<u8>) {
     if let Some(key_source) = &meta.key_source {
         put_bytes(out, file_tag::KEY_SOURCE, &key_source.encode());
     }
+    put_number(out, file_tag::CHECKSUM, meta.checksum);
     put_flag(out, file_tag::FOREIGN, !meta.own);
     let mut value = Vec::new();
     for tombstone in &meta.kept_tombstones {
@@ -390,6 +392,7 @@ fn decode_file(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<FileMeta, DecodeE
             file_tag::KEY_SOURCE => {
                 fields.once(&mut f.key_source, KeySource::decode(value).ok_or_else(|| fields.cut_off())?)?
             }
+            file_tag::CHECKSUM => fields.once(&mut f.checksum, number(value)?)?,
             file_tag::FOREIGN => fields.flag(&mut f.own, false, value)?,
             file_tag::KEPT_TOMBSTONE => {
                 f.kept_tombstones.push(tombstone(value).ok_or_else(|| fields.cut_off())?);

@@ -53,6 +53,9 @@ pub(crate) struct FileMeta {
     pub(crate) own: bool,
     /// Set if the file is encrypted. `size` then includes what that adds.
     pub(crate) key_source: Option<KeySource>,
+    /// The [checksum](esker_table::codec::checksum::TableChecksum) of all bytes that the format has written.
+    /// Linked tables and adopted segments have none, nor have the tables of releases before 0.1.5.
+    pub(crate) checksum: Option<u64>,
     /// The path of a file that is not in the store's directory. Only assembled stores have such tables. Not
     /// recorded.
     pub(crate) outside: Option<Arc<Path>>,
@@ -108,6 +111,7 @@ impl FileMeta {
             created_millis,
             own: true,
             key_source: None,
+            checksum: None,
             outside: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
@@ -265,6 +269,7 @@ pub(super) mod tests {
             value_bytes: None,
             own: true,
             key_source: None,
+            checksum: None,
             outside: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),

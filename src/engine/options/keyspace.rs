@@ -45,6 +45,8 @@ pub struct KeyspaceOptions {
     pub(crate) by_name: Chosen,
     /// Of the options in force: whether the store allows no value tables.
     pub(crate) keeps_values_inside: bool,
+    /// Of the options in force: whether the format of some level cannot hold pointers to long values.
+    pub(crate) lacks_pointers: bool,
 }
 
 /// The fields of [`KeyspaceOptions`]. An option that was not set has its default.
@@ -121,8 +123,7 @@ impl KeyspaceOptions {
     ///
     /// - `dict`, the default, compresses each value by itself. A lookup decodes only its value. With zstd, a
     ///   larger block size, values above that size or a store that is larger than memory, it compresses as
-    ///   `block` does. If all levels have `dict`, values of 8 KiB or more are [kept
-    ///   apart](crate#long-values), with the compression of the last level.
+    ///   `block` does.
     /// - `block` compresses whole blocks. It is slower to read, unless the block cache has the block. It is
     ///   the default of keyspaces that 0.1.0 or 0.1.1 created, and in a program whose own format has the name
     ///   or the number of `dict`.
@@ -272,14 +273,13 @@ impl KeyspaceOptions {
         self.chosen = chosen;
     }
 
-    /// Whether long values go to value tables. Formats that were chosen for other readers get whole values.
-    /// FIFO never copies a value anyway. Hooks read every value in every compaction, and the tree is shaped
-    /// as if a compaction read only pointers.
+    /// Whether long values go to value tables. FIFO never copies a value anyway. Hooks read every value in
+    /// every compaction, and the tree is shaped as if a compaction read only pointers.
     pub(crate) fn keeps_values_apart(&self) -> bool {
         let has_hooks = self.filter.is_some() || self.fold.is_some() || self.collector.is_some();
         !self.keeps_values_inside
             && !has_hooks
-            && self.format.iter().all(|name| name == "dict")
+            && !self.lacks_pointers
             && !matches!(self.compaction, CompactionStrategy::Fifo { .. })
     }
 

@@ -79,7 +79,7 @@ impl Value {
 }
 
 impl ReadState {
-    /// The value of a key at `point`. Allocates nothing if the value is in memory and not compressed.
+    /// The value of a key at `point`.
     ///
     /// # Errors
     /// Those of [`TableSlot::table`]. `Corruption`, `Io` or `Unsupported` if a table cannot be read.

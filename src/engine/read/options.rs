@@ -37,7 +37,7 @@ impl ReadOptions {
 
     /// Whether reads skip the damaged blocks of tables. A key may then be absent, or have an older value.
     /// Scan only forwards: that also skips tables that are missing or cannot be opened. Damage in formats
-    /// other than `dict` and `block` is still an error. Default false.
+    /// that are no block codecs, such as `plain`, is still an error. Default false.
     #[must_use]
     pub fn skip_damaged(mut self, yes: bool) -> ReadOptions {
         self.tables.skip_damaged = yes;

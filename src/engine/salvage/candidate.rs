@@ -7,7 +7,7 @@ use crate::entry::{is_pointer, oldest_seqno};
 use crate::fs::filename::FileName;
 use crate::fs::{Env, LazyFile};
 use crate::manifest::{FileGuard, FileMeta, KeyspaceId, Stamp};
-use crate::tables::FormatRegistry;
+use crate::tables::{FormatRegistry, check_checksum, verify_by_format};
 use crate::{Error, Result};
 use esker_table::footer::{FOOTER_LEN, Footer};
 use esker_table::key::MAX_SEQNO;
@@ -35,6 +35,8 @@ pub(crate) struct Candidate {
     pub(crate) format: Option<Arc<dyn TableFormat>>,
     source: BlockSource,
     key_source: Option<KeySource>,
+    /// The checksum that the table has now, if its format finds no damage.
+    checksum: Option<u64>,
     /// The properties of an intact table that the MANIFEST does not know. Another engine's table does not
     /// record them.
     counted: Option<Properties>,
@@ -90,6 +92,7 @@ impl Candidate {
             format: format.cloned(),
             source,
             key_source,
+            checksum: None,
             counted: None,
             damage,
             seqno_override,
@@ -106,7 +109,9 @@ impl Candidate {
         };
         let outcome = format.open(self.source.clone()).and_then(|reader| {
             self.reader = Some(Arc::clone(&reader));
-            reader.verify()?;
+            let found = verify_by_format(self.source.bytes().clone(), Some(&**format))?;
+            self.checksum = Some(found);
+            check_checksum(found, self.known.as_ref().and_then(|meta| meta.checksum))?;
             self.counted = self.known.is_none().then(|| Properties::counted(&reader)).transpose()?;
             Ok(())
         });
@@ -180,9 +185,11 @@ impl Candidate {
     }
 
     /// Whether the MANIFEST shows that `count` entries are all of them. It may not know how many a table of
-    /// another engine has.
+    /// another engine has. After damage that the format has overlooked, the entries may be other ones.
     pub(crate) fn has_only(&self, count: u64) -> bool {
-        self.known.as_ref().is_some_and(|meta| meta.own && meta.entries == count)
+        let Some(meta) = &self.known else { return false };
+        let is_overlooked = self.checksum.is_some_and(|found| check_checksum(found, meta.checksum).is_err());
+        meta.own && meta.entries == count && !is_overlooked
     }
 
     pub(crate) fn properties(&self) -> Option<&Properties> {
@@ -309,6 +316,7 @@ impl Candidate {
             seqno_override: self.seqno_override,
             own,
             key_source: self.key_source.clone(),
+            checksum: self.checksum,
             ..meta
         })
     }

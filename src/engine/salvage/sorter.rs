@@ -111,9 +111,9 @@ impl Scratch {
             writer.add(&entry.key, entry.trailer, &entry.value).map_err(failed)?;
         }
         let written = writer.finish(Vec::new()).map_err(failed)?.file_size;
-        let recorded = output.finish(written).map_err(|e| Error::io(&path, "write", e))?;
+        let finished = output.finish(written).map_err(|e| Error::io(&path, "write", e))?;
         let file = LazyFile::open(&self.env, &path).map_err(|e| Error::io(&path, "open", e))?;
-        let bytes = self.keys.salvage_table(file, &path, Some(recorded))?.bytes;
+        let bytes = self.keys.salvage_table(file, &path, Some((finished.len, finished.key_source)))?.bytes;
         let reader = BlockFormat::new().open(BlockSource::new(bytes)).map_err(failed)?;
         Ok(Sorted::Spilled(path, reader))
     }

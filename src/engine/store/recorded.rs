@@ -275,7 +275,7 @@ fn apply(
     name_hooks(&mut record, &given);
     let mut options = in_force(registry, &record, &given);
     // In memory, dead values would cost more than copying the live ones does.
-    options.keeps_values_inside = settings.is_in_memory || !registry.has_own_dict();
+    options.keeps_values_inside = settings.is_in_memory;
     if !settings.read_only {
         check_hooks(recorded, &given)?;
         check_writable(registry, &record.name, &options)?;
@@ -362,7 +362,12 @@ fn in_force(registry: &FormatRegistry, record: &KeyspaceRecord, given: &Keyspace
     options.values.keep_unreadable = given.keep_unreadable;
     options.by_name.clone_from(&given.by_name);
     options.keeps_values_inside = given.keeps_values_inside;
-    options.with(record.own.clone().over(&record.inherited))
+    let mut options = options.with(record.own.clone().over(&record.inherited));
+    let holds_pointers =
+        |name: &String| registry.by_name(name).is_ok_and(|format| format.capabilities().pointers);
+    let lacks_pointers = !options.format.iter().all(holds_pointers);
+    options.lacks_pointers = lacks_pointers;
+    options
 }
 
 /// Rejects a merge operator that differs from the recorded one, because it would misread the stored operands.

@@ -142,7 +142,10 @@ impl Recovered {
         tables: &TableCache,
     ) -> Result<()> {
         let state = set.state();
-        state.tables().try_for_each(|meta| tables.check_format(meta))?;
+        // Compactions need every format. A reader fails only where it meets such a table.
+        if !settings.read_only {
+            state.tables().try_for_each(|meta| tables.check_format(meta))?;
+        }
         let defaults = recorded::last_defaults(state.keyspaces.values().map(|keyspace| &keyspace.record));
         self.keyspaces.retain(|id, _| state.keyspaces.contains_key(id));
         for (&id, keyspace) in &state.keyspaces {

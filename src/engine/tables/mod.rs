@@ -23,6 +23,7 @@ mod shared_cache;
 mod table;
 mod table_cache;
 mod table_file;
+mod verification;
 
 pub(crate) use block_cache::CachedBlocks;
 pub(crate) use level_view::{LevelView, SharedView};
@@ -37,6 +38,7 @@ pub use shared_cache::Cache;
 pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{MIN_CREDIT, TableCache, TableSlot};
 pub(crate) use table_file::UnlistedFile;
+pub(crate) use verification::{check_checksum, verify_by_format, verify_table};
 
 /// The collected property of a table whose newest entries have the sequence number of a range tombstone. An
 /// ingest makes such entries, and the tombstone does not cover them.

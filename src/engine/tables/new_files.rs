@@ -4,7 +4,7 @@
 //! the caller. Nothing here renames a table: that happens after the MANIFEST lists it. A job that fails or is
 //! stopped removes what it wrote.
 
-use crate::encryption::{KeySource, TableOutput};
+use crate::encryption::{FinishedFile, TableOutput};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
@@ -135,7 +135,7 @@ impl<'a> NewFiles<'a> {
     ) -> Result<FileMeta> {
         let NewTable { number, path, format, file, writer } = table;
         let mut summary = writer.finish(collected).map_err(|e| Error::table(&path, e))?;
-        let (len, file_len, key_source) = file.finish().map_err(|e| Error::io(&path, "write", e))?;
+        let (len, finished) = file.finish().map_err(|e| Error::io(&path, "write", e))?;
         if len != summary.file_size {
             return Err(Error::corruption(
                 &path,
@@ -151,7 +151,8 @@ impl<'a> NewFiles<'a> {
             _ => table.sync()?,
         }
         amend(&mut summary.properties);
-        Ok(FileMeta { key_source, ..self.record(number, format, file_len, summary.properties) })
+        let meta = self.record(number, format, finished.len, summary.properties);
+        Ok(FileMeta { key_source: finished.key_source, checksum: Some(finished.checksum), ..meta })
     }
 
     /// The record of a complete table of `len` bytes.
@@ -281,14 +282,13 @@ impl Buffer {
 }
 
 impl BufferedFile {
-    /// Writes the buffered bytes and frees the buffer. Returns the length of the table, that of its file, and
-    /// its key source.
-    fn finish(&self) -> io::Result<(u64, u64, Option<KeySource>)> {
+    /// Writes the buffered bytes and frees the buffer. Returns the length of the table, and its file.
+    fn finish(&self) -> io::Result<(u64, FinishedFile)> {
         let mut buffer = std_lock(&self.0);
         buffer.write_out()?;
         buffer.bytes = Vec::new();
         let len = buffer.len;
-        buffer.output.finish(len).map(|(file_len, key_source)| (len, file_len, key_source))
+        Ok((len, buffer.output.finish(len)?))
     }
 }
 

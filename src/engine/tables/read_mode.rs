@@ -10,7 +10,7 @@
 //! (`RWF_DONTCACHE`) saves no reads from the device, because a cached page also holds parts of other blocks.
 
 use crate::fs::LazyFile;
-use esker_table::{Advice, ByteSource, Slice};
+use esker_table::{Advice, ByteSource, Mapped, Slice};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -71,6 +71,10 @@ impl ByteSource for MappedTable {
     #[inline]
     fn by_position(&self) -> Option<&dyn ByteSource> {
         if self.read_mode.is_pread() { Some(&self.file) } else { None }
+    }
+
+    fn mapped(&self, offset: u64, len: usize) -> io::Result<Option<Mapped<'_>>> {
+        if self.read_mode.is_pread() { Ok(None) } else { self.map.mapped(offset, len) }
     }
 
     fn populate(&self, offset: u64, len: usize) -> io::Result<()> {

@@ -14,6 +14,7 @@ use super::read_mode::ReadMode;
 use super::registry::FormatRegistry;
 use super::table::{Scanner, Table, TableRuns, read_error};
 use super::table_file::{TableDir, TableFile, UnlistedFile};
+use super::verification::{check_checksum, verify_by_format};
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
@@ -137,16 +138,13 @@ impl TableCache {
         UnlistedFile::open(&self.shared.dir, path, len)
     }
 
-    /// The format of a table, and its file past all caches. The result does not hold `meta`.
-    pub(crate) fn open_direct(
-        &self,
-        meta: &Arc<FileMeta>,
-    ) -> Result<(&dyn TableFormat, Arc<dyn ByteSource>)> {
-        let file = TableFile::new(&self.shared.dir, meta);
-        Ok((&**self.shared.format(&file.path(), meta)?, file.open_direct()?))
+    /// The file of a table past all caches. The result does not hold `meta`.
+    pub(crate) fn open_direct(&self, meta: &Arc<FileMeta>) -> Result<Arc<dyn ByteSource>> {
+        TableFile::new(&self.shared.dir, meta).open_direct()
     }
 
-    /// Verifies `file`, which should have the bytes of a table. Errors name `path`.
+    /// Verifies `file`, which should have the bytes of a table. Errors name `path`. Without its format, a
+    /// table of a release before 0.1.5 cannot be verified, and passes.
     pub(crate) fn verify_file(&self, meta: &FileMeta, file: Arc<dyn ByteSource>, path: &Path) -> Result<()> {
         self.shared.verify_file(meta, file, path)
     }
@@ -260,9 +258,15 @@ impl TableCacheInner {
     }
 
     fn verify_file(&self, meta: &FileMeta, file: Arc<dyn ByteSource>, path: &Path) -> Result<()> {
+        let found = self.verify_by_format(meta, file, path)?;
+        check_checksum(found, meta.checksum).map_err(|error| Error::table(path, error))
+    }
+
+    /// See [`verify_by_format`].
+    fn verify_by_format(&self, meta: &FileMeta, file: Arc<dyn ByteSource>, path: &Path) -> Result<u64> {
         let plain = self.keys.open_table(file, path, meta.key_source.as_ref())?;
-        let reader = self.format(path, meta)?.open(BlockSource::new(plain));
-        reader.and_then(|reader| reader.verify()).map_err(|error| read_error(meta, path, error))
+        let format = self.formats.by_id(meta.format).map(|format| &**format);
+        verify_by_format(plain, format).map_err(|error| read_error(meta, path, error))
     }
 
     fn format(&self, path: &Path, meta: &FileMeta) -> Result<&Arc<dyn TableFormat>> {
@@ -329,6 +333,13 @@ impl TableSlot {
     /// Verifies all of the file. That takes a new reader, because an open one has parts of it in memory.
     pub(crate) fn verify(&self) -> Result<()> {
         self.shared.verify_file(&self.meta, self.file.bytes(false)?, &self.file.path())
+    }
+
+    /// Whether the file is damaged although its format finds nothing. Its reads may then be wrong.
+    pub(crate) fn has_unnoticed_damage(&self) -> bool {
+        let file = self.file.bytes(false);
+        let found = file.and_then(|file| self.shared.verify_by_format(&self.meta, file, &self.file.path()));
+        found.is_ok_and(|found| check_checksum(found, self.meta.checksum).is_err())
     }
 
     /// [`Table::runs`] for a scan, with the errors of [`table`](TableSlot::table).

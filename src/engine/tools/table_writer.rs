@@ -1,6 +1,6 @@
 //! [`Output`]: writes the tables of a store that is not open, under temporary names.
 
-use crate::encryption::{Keys, TableOutput};
+use crate::encryption::{FinishedFile, Keys, TableOutput};
 use crate::entry::place_of;
 use crate::expiry::ExpiryTally;
 use crate::fs::Env;
@@ -88,12 +88,13 @@ impl Output<'_> {
                 drop(output);
                 self.env.remove_file(&path).map_err(io("remove"))?;
             } else {
-                let (size, key_source) = output.finish(summary.file_size).map_err(io("write"))?;
+                let FinishedFile { len, key_source, checksum } =
+                    output.finish(summary.file_size).map_err(io("write"))?;
                 output.file.sync().map_err(io("sync"))?;
                 let (format, now) = (BlockFormat::new().id(), self.env.now_millis());
                 let meta =
-                    FileMeta::written(number, format, size, summary.properties, now, self.guard(number));
-                tables.push(FileMeta { key_source, ..meta });
+                    FileMeta::written(number, format, len, summary.properties, now, self.guard(number));
+                tables.push(FileMeta { key_source, checksum: Some(checksum), ..meta });
             }
             lower = upper;
             if lower.is_none() {

@@ -9,6 +9,7 @@ use crate::manifest::{DataFile, FileMeta};
 use crate::options::Recovery;
 use crate::store::{Core, known_log};
 use crate::wal::{self, TornLog};
+use esker_table::Properties;
 use std::fmt;
 use std::sync::Arc;
 
@@ -28,8 +29,8 @@ pub struct VerifyReport {
     /// not damage.
     pub torn: Vec<TornLog>,
     /// All damage found, as [`Error::Corruption`] or [`Error::MissingFile`]. Also [`Error::Unsupported`], if
-    /// a file needs a newer version or an unknown table format, and [`Error::WrongKey`] for a file that no
-    /// key of the store opens.
+    /// a file needs a newer version, or has no checksum and an unknown table format, and [`Error::WrongKey`]
+    /// for a file that no key of the store opens.
     pub problems: Vec<Error>,
 }
 
@@ -131,16 +132,23 @@ pub(super) fn verify(core: &Core, wanted: impl Fn(u64) -> bool) -> Result<Verify
 
 fn verify_table(core: &Core, meta: &Arc<FileMeta>, report: &mut VerifyReport) -> Result<()> {
     let slot = core.caches.tables.slot(meta);
-    let Some(table) = report.note(slot.table())? else { return Ok(()) };
+    let format = core.formats.by_id(meta.format);
+    // Without a checksum, the lack of the format is a problem.
+    let mut table = None;
+    if format.is_some() || meta.checksum.is_none() {
+        let Some(open) = report.note(slot.table())? else { return Ok(()) };
+        table = Some(open);
+    }
     if report.note(slot.verify())?.is_none() {
         return Ok(());
     }
-    let properties = table.properties();
     // If the format cannot store a property, only the MANIFEST knows it.
-    let held = core.formats.by_id(meta.format).is_some_and(|f| f.capabilities().properties);
-    if held && !properties.is_partial && !meta.clipped && properties.entries != meta.entries {
-        let what = format!("it has {} entries, but the MANIFEST says {}", properties.entries, meta.entries);
-        report.problems.push(Error::corruption(table.path(), 0, what));
+    if let Some(table) = table.filter(|_| format.is_some_and(|format| format.capabilities().properties)) {
+        let Properties { entries, is_partial, .. } = *table.properties();
+        if !is_partial && !meta.clipped && entries != meta.entries {
+            let what = format!("it has {entries} entries, but the MANIFEST says {}", meta.entries);
+            report.problems.push(Error::corruption(table.path(), 0, what));
+        }
     }
     report.tables += 1;
     report.table_bytes += meta.size;

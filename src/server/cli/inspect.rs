@@ -3,6 +3,7 @@
 use super::failure::{Outcome, RunResult};
 use super::key_files::KeyFiles;
 use super::output::Output;
+use crate::table_formats;
 use clap::Args;
 use esker::tools::{InspectOptions, Inspected};
 use esker_tools::pairs::escape::escaped;
@@ -36,7 +37,7 @@ impl Inspect {
             .keys
             .key()
             .into_iter()
-            .fold(InspectOptions::new().entries(self.entries), InspectOptions::encryption_key);
+            .fold(table_formats::inspect_options().entries(self.entries), InspectOptions::encryption_key);
         let inspected = esker_migrate::inspect(&self.file, options, &mut |part| {
             if written.is_ok() {
                 written = out.line(if self.json { object(part) } else { text(part) });

@@ -1,11 +1,12 @@
 //! `--key-file`: the keys of encrypted stores.
 
+use crate::table_formats;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, Args, Command, ValueHint};
+use esker::Builder;
 use esker::encryption::MasterKey;
 use esker::tools::RepairOptions;
-use esker::{Builder, Db};
 use std::ffi::OsStr;
 
 /// Names the key of every command that is given no `--key-file`.
@@ -82,7 +83,7 @@ impl KeyFiles {
 
     /// The options of a repair with that key.
     pub(crate) fn repair_options(&self) -> RepairOptions {
-        let options = RepairOptions::new().encrypt_existing(self.encrypt_existing);
+        let options = table_formats::repair_options().encrypt_existing(self.encrypt_existing);
         self.key().into_iter().fold(options, RepairOptions::encryption_key)
     }
 
@@ -90,7 +91,7 @@ impl KeyFiles {
     pub(crate) fn builder(&self) -> Builder {
         self.key()
             .into_iter()
-            .fold(Db::builder(), Builder::encryption_key)
+            .fold(table_formats::builder(), Builder::encryption_key)
             .encrypt_existing(self.encrypt_existing)
     }
 }

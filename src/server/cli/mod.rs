@@ -37,11 +37,14 @@ mod subscriptions;
 mod time;
 mod verify;
 
+use crate::table_formats;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueHint};
+use esker_table::TableFormat;
 use failure::{Failure, Outcome, RunResult};
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 /// A key-value store: run a node, manage a cluster, or work with the files of a store.
 ///
@@ -129,8 +132,14 @@ fn keep_new_files_private() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }
 
-/// Runs the command line of this process.
+/// Runs the command line of this process, as the binary `esker` does.
 pub fn main() -> ExitCode {
+    main_with([])
+}
+
+/// Like [`main`], but every subcommand also knows these table formats. Call it once in a process.
+pub fn main_with(formats: impl IntoIterator<Item = Arc<dyn TableFormat>>) -> ExitCode {
+    table_formats::add(formats.into_iter().collect());
     let ended = match parse(std::env::args_os()) {
         Ok(command_line) => command_line.command.run(),
         Err(error) => wrong_usage(&error),
@@ -230,6 +239,25 @@ mod tests {
     #[test]
     fn the_definition_of_the_command_line_is_consistent() {
         ignoring_case(CommandLine::command()).debug_assert();
+    }
+
+    #[test]
+    fn the_subcommands_know_an_added_format() {
+        table_formats::add(vec![Arc::new(third_party_format::COLUMNAR)]);
+        let dir = tempfile::tempdir().unwrap();
+        let db = dir.path().to_str().unwrap();
+        let run = |arguments: &[&str]| {
+            let outcome = parsed(&[&["esker"], arguments].concat()).unwrap().command.run();
+            assert!(matches!(outcome, Ok(Outcome::Done)), "{arguments:?}");
+        };
+        run(&["put", "--db", db, "--table-format", "columnar", "key", "value"]);
+        run(&["compact", "--db", db]);
+        assert!(matches!(esker::Db::open(db), Err(esker::Error::Unsupported { .. })));
+        let mut files = std::fs::read_dir(db).unwrap().map(|entry| entry.unwrap().path());
+        let table = files.find(|path| path.extension().is_some_and(|kind| kind == "sst")).unwrap();
+        run(&["inspect", table.to_str().unwrap()]);
+        run(&["repair", "--db", db]);
+        run(&["get", "--db", db, "key"]);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::failure::{Failure, Outcome, RunResult};
 use super::output::print_line;
 use super::progress;
 use super::store::Location;
+use crate::table_formats;
 use clap::Args;
 use esker::encryption::MasterKey;
 use esker::tools::{InspectOptions, Inspected, RepairReport};
@@ -67,7 +68,8 @@ fn members(dir: &Path, key: Option<MasterKey>) -> usize {
             newest = newest.max((seqno, state.members.len()));
         }
     };
-    let options = key.into_iter().fold(InspectOptions::new().entries(true), InspectOptions::encryption_key);
+    let options =
+        key.into_iter().fold(table_formats::inspect_options().entries(true), InspectOptions::encryption_key);
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     for path in paths.filter(|path| path.extension().is_some_and(|kind| kind == "wal" || kind == "sst")) {
         let _ = esker::tools::inspect(&path, options.clone(), &mut look);

@@ -1,6 +1,7 @@
 //! `[keyspaces.NAME]`: the format and compression of a keyspace's tables. These options can be set only in
 //! the configuration file.
 
+use crate::table_formats;
 use esker::KeyspaceOptions;
 use esker::options::{ByLevel, Compression};
 use std::collections::BTreeMap;
@@ -35,6 +36,7 @@ pub(super) const REFERENCE: &str = "\n\
 pub(super) fn read(value: &toml::Value, origin: &str) -> Result<ByName, String> {
     let refuse = |what: String| format!("`keyspaces` {origin} is wrong: {what}");
     let shape = || refuse("write a table `[keyspaces.NAME]` for each keyspace".to_owned());
+    let formats = Vec::from_iter(FORMATS.into_iter().chain(table_formats::added_names()));
     let mut chosen = ByName::new();
     for (name, entry) in value.as_table().ok_or_else(shape)? {
         let mut options = KeyspaceOptions::new();
@@ -44,12 +46,12 @@ pub(super) fn read(value: &toml::Value, origin: &str) -> Result<ByName, String> 
             })?;
             let choices = choices.iter().map(|choice| choice.trim().to_lowercase());
             options = match key.to_lowercase().as_str() {
-                "format" => match choices.clone().find(|name| !FORMATS.contains(&name.as_str())) {
+                "format" => match choices.clone().find(|name| !formats.contains(&name.as_str())) {
                     None => options.format(ByLevel::levels(choices)),
                     Some(name) => {
                         return Err(refuse(format!(
                             "`{name}` is no table format; use {}",
-                            FORMATS.join(" or ")
+                            formats.join(" or ")
                         )));
                     }
                 },

@@ -10,8 +10,9 @@
 //! if the file system records one. Some copies still look the same, such as a snapshot of the whole volume.
 //! The other nodes detect those copies.
 
+use crate::table_formats;
+use esker::Builder;
 use esker::encryption::MasterKey;
-use esker::{Builder, Db};
 use esker_cluster::store::{Continuity, OpenError, Store, StoreConfig};
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
@@ -45,7 +46,7 @@ pub fn open(directory: &Path, mut config: StoreConfig, key: Option<MasterKey>) -
     let fingerprint = fingerprint(directory).map_err(failed("look at"))?;
     config.born = born(directory);
     let continuity = Continuity { fingerprint, boot: boot() };
-    let builder = key.into_iter().fold(Db::builder(), Builder::encryption_key);
+    let builder = key.into_iter().fold(table_formats::builder(), Builder::encryption_key);
     let store = Store::open_by(builder, directory, config, continuity, entropy(), wall_millis())?;
     Ok(Opened { store: Arc::new(store), entropy: entropy() })
 }

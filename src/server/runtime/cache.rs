@@ -6,6 +6,7 @@
 
 use super::ServeError;
 use crate::config::Config;
+use crate::table_formats;
 use esker::Db;
 use esker_cluster::formation;
 use esker_cluster::store::{Offline, OpenError, Store, is_internal};
@@ -30,7 +31,8 @@ pub(super) fn open(config: &Config, store: &Store) -> Result<Option<Db>, ServeEr
     if let Some(name) = keyspace_with_pairs(store.db()).map_err(ServeError::Store)? {
         return refuse(format!("has durable pairs in the keyspace `{name}`"));
     }
-    let builder = Db::builder().memory_budget(usize::try_from(config.memory_budget).unwrap_or(usize::MAX));
+    let builder =
+        table_formats::builder().memory_budget(usize::try_from(config.memory_budget).unwrap_or(usize::MAX));
     let cache = builder.key_owner(owner_of_page).in_memory_limited(config.maxmemory, config.maxmemory_policy);
     cache.map(Some).map_err(|error| ServeError::Store(OpenError::Engine(error)))
 }

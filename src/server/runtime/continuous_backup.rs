@@ -2,6 +2,7 @@
 
 use crate::backup::{for_replay, place};
 use crate::config::Config;
+use crate::table_formats;
 use crate::tasks;
 use esker::encryption::MasterKey;
 use esker::tools::{BackupPlace, Backups, ContinuousBackup, ContinuousOptions, Until};
@@ -122,7 +123,8 @@ fn restore(
         _ => format!("`backup-restore`: {error}"),
     };
     tracing::info!("restoring {} from {place}", config.data.display());
-    let builder = Db::builder().memory_budget(usize::try_from(config.memory_budget).unwrap_or(usize::MAX));
+    let builder =
+        table_formats::builder().memory_budget(usize::try_from(config.memory_budget).unwrap_or(usize::MAX));
     let builder = builder.table_io(config.table_io());
     let builder = for_replay(key.into_iter().fold(builder, Builder::encryption_key));
     let restored = backups.restore_until(None, Until::End, builder, &config.data).map_err(failed)?;

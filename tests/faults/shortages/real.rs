@@ -89,11 +89,14 @@ fn a_lack_of_room_for_a_long_value_is_an_error() {
     };
     in_own_process(|| {
         let values = [vec![7; LEN], Random::new(1).bytes(LEN)];
-        // Only `dict` keeps long values in value tables.
         let formats = ["dict", "block", "plain"];
         for (value, format) in values.iter().flat_map(|value| formats.map(|format| (value, format))) {
             let dir = tempfile::tempdir().unwrap();
-            let options = KeyspaceOptions::new().format(ByLevel::all(format.to_owned()));
+            let mut options = KeyspaceOptions::new().format(ByLevel::all(format.to_owned()));
+            if format != "dict" {
+                // FIFO keeps long values in the tables of the format.
+                options = options.compaction(esker::options::CompactionStrategy::Fifo { max_bytes: 1 << 40 });
+            }
             let builder = Db::builder().memory_budget(64 << 20).keyspace_defaults(options);
             let db = builder.table_io(TableIo::Pread).open(dir.path()).unwrap();
             for key in ["a", "b"] {

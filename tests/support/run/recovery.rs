@@ -112,7 +112,8 @@ impl World {
             RepairOptions,
             RepairOptions::new(),
             env(Arc::new(self.env.clone())),
-            table_format(Arc::new(Bare))
+            table_format(Arc::new(Bare)),
+            table_format(Arc::new(third_party_format::COLUMNAR))
         );
         if self.env.calls().is_multiple_of(2) {
             options.memory_budget = esker::MIN_MEMORY_BUDGET;

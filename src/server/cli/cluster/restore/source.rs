@@ -8,9 +8,10 @@ use crate::cli::key_files::KeyFiles;
 use crate::cli::output::say;
 use crate::cli::progress;
 use crate::cli::time::utc;
+use crate::table_formats;
+use esker::Builder;
 use esker::env::{Env as _, LocalEnv};
 use esker::tools::{Backups, Generation};
-use esker::{Builder, Db};
 use esker_tools::size::human_size;
 use std::fs::File;
 use std::path::Path;
@@ -96,7 +97,10 @@ impl Source {
             return Ok(Err(damages));
         }
         let open = |(node, store): (&String, _)| {
-            Ok((node.parse().map_err(unreadable)?, reader(Db::builder()).open(store).map_err(plain)?))
+            Ok((
+                node.parse().map_err(unreadable)?,
+                reader(table_formats::builder()).open(store).map_err(plain)?,
+            ))
         };
         let stores = earlier.stores().map(open).collect::<Result<_, Failure>>()?;
         Ok(Ok(Source {
