@@ -146,27 +146,48 @@ impl Filter {
         Ok(())
     }
 
-    /// Reads and checks every line, without the cache. Returns a test like `may_contain` that needs no
-    /// further read.
+    /// The length of all lines in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.count as usize * LINE
+    }
+
+    /// Reads and checks every line, without the cache.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
-    pub(crate) fn load(self, source: &BlockSource) -> Result<impl Fn(u64) -> bool> {
+    pub(crate) fn load(self, source: &BlockSource) -> Result<LoadedFilter> {
         let mut lines = Vec::new();
+        lines.try_reserve_exact(self.count as usize).map_err(|error| TableError::Io(error.into()))?;
         if let Some(paged) = &self.paged {
-            lines = paged.load(source)?;
+            lines.extend(paged.load(source)?.into_iter().map(Line));
         } else {
             for first in (0..self.count).step_by(PAGE_LINES as usize) {
-                lines.extend_from_slice(self.read_page(first, source)?.as_chunks().0);
+                lines.extend(self.read_page(first, source)?.as_chunks().0.iter().copied().map(Line));
             }
         }
-        Ok(move |hash| {
-            let line = &lines[line_of(hash, self.count) as usize];
-            match self.paged {
-                Some(_) => line_may_contain(line, self.probes, hash),
-                None => has_bits(line, self.probes, hash),
-            }
-        })
+        Ok(LoadedFilter { filter: self, lines })
+    }
+}
+
+/// A filter in memory, all of which is verified.
+pub(crate) struct LoadedFilter {
+    filter: Filter,
+    lines: Vec<Line>,
+}
+
+/// It fills one line of the processor's cache.
+#[repr(align(64))]
+struct Line([u8; LINE]);
+
+impl LoadedFilter {
+    /// Whether a key with this hash may be in the table.
+    #[inline]
+    pub(crate) fn may_contain(&self, hash: u64) -> bool {
+        let Line(line) = &self.lines[line_of(hash, self.filter.count) as usize];
+        match self.filter.paged {
+            Some(_) => line_may_contain(line, self.filter.probes, hash),
+            None => has_bits(line, self.filter.probes, hash),
+        }
     }
 }
 

@@ -17,6 +17,7 @@ mod index_walk;
 mod loader;
 mod packing;
 mod parts;
+mod pinned;
 mod reader;
 mod salvage;
 mod sections;

@@ -1,7 +1,7 @@
 //! [`BlockTable`]: what an open table has with any codec. It finds the blocks that a [`BlockLoader`] loads.
 //!
 //! A reader keeps in memory: the section table, the properties, the root index block, and the range
-//! tombstones once they are read.
+//! tombstones once they are read. The filter and the index partitions may be [pinned](crate::pinned).
 
 use crate::block::{Block, Layout};
 use crate::codec::Decoder;
@@ -9,6 +9,7 @@ use crate::filter::Filter;
 use crate::handle::{Handle, MAX_BLOCKS};
 use crate::index::handle_at;
 use crate::loader::BlockLoader;
+use crate::pinned::{Parts, Pin, Pinned};
 use crate::sections;
 use esker_table::footer::Footer;
 use esker_table::layout::pieces::Pieces;
@@ -16,7 +17,7 @@ use esker_table::layout::sections::{Section, Sections};
 use esker_table::layout::stored::FRAME;
 use esker_table::layout::tail::{Expected, Tail};
 use esker_table::layout::tombstones::Loaded;
-use esker_table::{Advice, BlockSource, Properties, ReadOptions, Result, Slice, TableError, Trailer};
+use esker_table::{Advice, BlockSource, Properties, ReadOptions, Result, Slice, TableError, Trailer, Verify};
 
 /// A lower bound for the length of a stored block.
 const MIN_BLOCK: u64 = FRAME as u64;
@@ -35,6 +36,7 @@ pub(crate) struct BlockTable {
     pub(crate) root: Option<Root>,
     pub(crate) levels: u64,
     pub(crate) tombstones: Loaded,
+    pin: Pin,
 }
 
 /// The root index block.
@@ -85,7 +87,9 @@ impl BlockTable {
         // Lookups read data blocks in random order. The advice excludes the index and the filter, because
         // every lookup uses them.
         source.advise(Advice::Random, 0, data.end());
+        let pin = Pin::new(pinnable(filter, root.as_ref(), sections).bytes());
         Ok(BlockTable {
+            pin,
             loader: BlockLoader::new(source, data.end()),
             decoder,
             name: expected.name,
@@ -119,6 +123,35 @@ impl BlockTable {
         self.levels
     }
 
+    /// Counts a read, and returns the pinned parts if there are any.
+    #[inline]
+    fn count_read(&self) -> Option<&Pinned> {
+        if self.pin.is_due() {
+            self.pin.load(self.source(), &pinnable(self.filter, self.root.as_ref(), &self.sections));
+        }
+        self.pin.get()
+    }
+
+    /// The body of a partition, if it is pinned and `options` allow its use.
+    #[inline]
+    fn pinned_partition(&self, number: usize, options: &ReadOptions) -> Option<&Slice> {
+        if options.verify == Verify::Always {
+            return None;
+        }
+        let pinned = if options.fill_cache { self.count_read() } else { self.pin.get() };
+        pinned?.partitions.get(number)
+    }
+
+    /// See [`esker_table::TableReader::may_contain`].
+    #[inline]
+    pub(crate) fn may_contain(&self, hash: u64) -> Result<bool> {
+        let Some(filter) = &self.filter else { return Ok(true) };
+        match self.count_read().and_then(|pinned| pinned.filter.as_ref()) {
+            Some(loaded) => Ok(loaded.may_contain(hash)),
+            None => filter.may_contain(hash, self.source()),
+        }
+    }
+
     /// The body of an index partition, and its offset. With one index level, the root is the only partition.
     #[inline]
     pub(crate) fn partition(&self, number: usize, options: &ReadOptions) -> Result<(Slice, u64)> {
@@ -126,7 +159,10 @@ impl BlockTable {
             Some(root) if self.levels == 1 => Ok((root.body.clone(), root.at)),
             Some(root) => {
                 let handle = handle_at(&root.block()?, number, root.at)?;
-                Ok((self.loader.partition(handle, options)?, handle.offset))
+                match self.pinned_partition(number, options) {
+                    Some(body) => Ok((body.clone(), handle.offset)),
+                    None => Ok((self.loader.partition(handle, options)?, handle.offset)),
+                }
             }
             None => Err(TableError::corruption(self.sections.at, "the table has no index")),
         }
@@ -152,6 +188,9 @@ impl BlockTable {
             let i = partition.ok(partition.floor(user_key, trailer))?;
             handle_at(&partition, i, handle.offset).map(Some)
         };
+        if let Some(body) = self.pinned_partition(i, options) {
+            return search(body);
+        }
         match self.loader.in_pieces(handle)? {
             Some(payload) => {
                 Pieces::with(payload, handle.offset, |mut body| search(body.load(0..body.body_len())?))
@@ -159,6 +198,11 @@ impl BlockTable {
             None => search(&self.loader.partition(handle, options)?),
         }
     }
+}
+
+fn pinnable<'a>(filter: Option<Filter>, root: Option<&'a Root>, sections: &Sections) -> Parts<'a> {
+    let root = root.and_then(|root| root.block().ok());
+    Parts { filter, partitions: sections.get(sections::PARTITIONS).zip(root) }
 }
 
 /// Checks the number of blocks in a section against the length of the section.

@@ -13,8 +13,8 @@ use esker_table::layout::pieces::Pieces;
 use esker_table::layout::stored;
 use esker_table::stripes::Share;
 use esker_table::{
-    Advice, CachedBlock, CursorMaker, Found, Fragments, LookupKey, Properties, RawBlock, ReadOptions, Result,
-    TableCursor, TableReader, Trailer,
+    Advice, Announced, CachedBlock, CursorMaker, Found, Fragments, LookupKey, Properties, RawBlock,
+    ReadOptions, Result, TableCursor, TableReader, Trailer,
 };
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -35,6 +35,15 @@ impl<C> AsRef<BlockTable> for CodecTable<C> {
 impl<C: BlockCodec> CodecTable<C> {
     pub(crate) fn new(table: BlockTable) -> CodecTable<C> {
         CodecTable { table, codec: PhantomData }
+    }
+
+    /// Looks `key` up, beginning with the data block at `handle`.
+    fn get_from(&self, handle: Handle, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Found>> {
+        match self.get_in(handle, key, options)? {
+            Lookup::Found(found) => Ok(Some(found)),
+            Lookup::Absent => Ok(None),
+            Lookup::Behind => self.get_behind(key, options),
+        }
     }
 
     /// Looks `key` up in the data block at `handle`.
@@ -83,10 +92,26 @@ impl<C: BlockCodec> TableReader for CodecTable<C> {
 
     fn get_unfiltered(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Found>> {
         let Some(handle) = self.table.locate(key.user_key, key.trailer(), options)? else { return Ok(None) };
-        match self.get_in(handle, key, options)? {
-            Lookup::Found(found) => Ok(Some(found)),
-            Lookup::Absent => Ok(None),
-            Lookup::Behind => self.get_behind(key, options),
+        self.get_from(handle, key, options)
+    }
+
+    fn announce(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Option<Announced> {
+        let handle = self.table.locate(key.user_key, key.trailer(), options).ok()??;
+        if let Some(payload) = self.table.loader.in_pieces(handle).ok()? {
+            Pieces::prefetch(&payload);
+        }
+        Some(Announced(handle.encode()))
+    }
+
+    fn get_announced(
+        &self,
+        announced: Announced,
+        key: &LookupKey<'_>,
+        options: &ReadOptions,
+    ) -> Result<Option<Found>> {
+        match Handle::decode(&announced.0) {
+            Some(handle) => self.get_from(handle, key, options),
+            None => self.get_unfiltered(key, options),
         }
     }
 
@@ -102,10 +127,7 @@ impl<C: BlockCodec> TableReader for CodecTable<C> {
 
     #[inline]
     fn may_contain(&self, hash: u64) -> Result<bool> {
-        match &self.table.filter {
-            Some(filter) => filter.may_contain(hash, self.table.source()),
-            None => Ok(true),
-        }
+        self.table.may_contain(hash)
     }
 
     fn cursor(self: Arc<Self>, options: &ReadOptions) -> Box<dyn TableCursor> {

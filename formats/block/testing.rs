@@ -6,10 +6,15 @@
 
 use crate::block::Block;
 use crate::body::Whole;
-use crate::dict::Rows;
+use crate::codec::BlockCodec;
+use crate::dict::{Dict, Rows};
+use esker_table::key::MAX_SEQNO;
+use esker_table::layout::pieces::{MAX_BODY, Pieces};
 use esker_table::layout::sections::Sections;
+use esker_table::layout::stored::Storage;
 use esker_table::layout::{stored, tombstones};
-use esker_table::{Result, Run, Slice, Trailer};
+use esker_table::{LookupKey, Mapped, Result, Run, Slice, Trailer};
+use std::sync::LazyLock;
 
 /// Decodes the body of a block, reads every entry, and searches for `probe`. Returns the number of entries.
 ///
@@ -84,6 +89,38 @@ pub fn rows(body: &[u8], probe: &[u8]) {
             assert_eq!(found, only_value(&rows, &mut one).map(|value| (i, value)));
         }
     }
+}
+
+/// Looks `probe` up in a body of `dict`, as a whole and in pieces. A codec that read bytes which it has not
+/// loaded would give two answers.
+pub fn pieces(body: &[u8], probe: &[u8]) {
+    let mut sealed = Vec::new();
+    if !stored::seal_as(body, Storage::InPieces, true, &mut sealed).is_in_pieces() {
+        return;
+    }
+    let payload = &sealed[..sealed.len() - stored::FRAME];
+    let mut run = Run::new();
+    let shared = Slice::copy_from(body);
+    let filled = Rows::parse(body).and_then(|rows| rows.fill(&shared, 0, rows.len(), &mut run));
+    let keys = (0..filled.map_or(0, |()| run.len())).map(|i| run.key(i));
+    for key in keys.chain([probe]) {
+        let key = LookupKey::new(key, MAX_SEQNO);
+        let whole = Dict::get(Whole { bytes: shared.clone(), at: 0 }, &key).ok();
+        // The thread's copy must not have the right bytes from the last lookup.
+        scramble_copy();
+        let in_pieces = Pieces::with(Mapped::new(payload), 0, |body| Dict::get(body, &key)).ok();
+        assert_eq!(format!("{whole:?}"), format!("{in_pieces:?}"));
+    }
+}
+
+fn scramble_copy() {
+    static OTHER: LazyLock<Vec<u8>> = LazyLock::new(|| {
+        let mut sealed = Vec::new();
+        stored::seal_as(&[0x55; MAX_BODY], Storage::InPieces, true, &mut sealed);
+        sealed[..sealed.len() - stored::FRAME].to_vec()
+    });
+    let loaded = Pieces::with(Mapped::new(&OTHER), 0, |mut body| body.load(0..MAX_BODY).map(drop));
+    assert!(loaded.is_ok());
 }
 
 /// The value of a run with one entry. Decoding it at once and on demand must agree.

@@ -21,7 +21,7 @@ pub(crate) fn verify(table: &BlockTable) -> Result<()> {
         table.sections.get(kind).map(|section| read_section(table.source(), &section)).transpose()?;
     }
     let filter = table.filter.map(|filter| filter.load(table.source())).transpose()?;
-    let is_known = |hash| filter.as_ref().is_none_or(|may_contain| may_contain(hash));
+    let is_known = |hash| filter.as_ref().is_none_or(|filter| filter.may_contain(hash));
     let mut entries = Entries::default();
     let data = table.sections.get(sections::DATA).unwrap_or_default();
     let end = if data.len > 0 { walk_blocks(table, &is_known, &mut entries)? } else { 0 };

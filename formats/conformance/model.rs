@@ -58,6 +58,24 @@ pub(crate) fn ask_get(
     filtered
 }
 
+/// Announces the lookups of several entries, and then does them.
+///
+/// # Errors
+/// Returns the reader's error. Panics on a wrong answer.
+pub(crate) fn ask_announced(reader: &Arc<dyn TableReader>, group: &[Entry]) -> Result<()> {
+    let options = ReadOptions::default();
+    let keys = group.iter().map(|entry| LookupKey::new(&entry.key, entry.trailer.seqno()));
+    let announced = Vec::from_iter(keys.map(|key| (reader.announce(&key, &options), key)));
+    for (entry, (announced, key)) in group.iter().zip(announced) {
+        let Some(announced) = announced else { continue };
+        let found = reader.get_announced(announced, &key, &options)?;
+        let unannounced = reader.get_unfiltered(&key, &options)?;
+        let parts = |found: Option<Found>| found.map(|found| (found.trailer, found.value));
+        assert!(parts(found) == parts(unannounced), "the announced lookup of {entry:?} finds something else");
+    }
+    Ok(())
+}
+
 /// Reads the table from front to back and then backwards, and compares every entry with the model.
 ///
 /// # Errors

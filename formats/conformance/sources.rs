@@ -1,7 +1,7 @@
 //! The sources that the suite reads tables from: memory, positioned reads with and without a cache, a mapped
 //! file, and a mapped file that is read by position at times.
 
-use esker_table::{BlockCache, BlockSource, ByteSource, CachedBlock, Slice};
+use esker_table::{BlockCache, BlockSource, ByteSource, CachedBlock, Reservation, Slice};
 use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 #[derive(Default)]
 pub(crate) struct KeepAll {
     blocks: Mutex<HashMap<(u64, u64), CachedBlock>>,
+    grants_reservations: bool,
 }
 
 impl BlockCache for KeepAll {
@@ -33,9 +34,18 @@ impl BlockCache for KeepAll {
     fn insert_block(&self, table: u64, offset: u64, block: CachedBlock) {
         self.blocks.lock().expect("no holder panics").insert((table, offset), block);
     }
+
+    fn reserve(&self, _: usize) -> Option<Reservation> {
+        self.grants_reservations.then(|| Box::new(()) as Reservation)
+    }
 }
 
 impl KeepAll {
+    /// One that also gives a reader all the memory that it wants to keep itself.
+    pub(crate) fn generous() -> Arc<KeepAll> {
+        Arc::new(KeepAll { grants_reservations: true, ..KeepAll::default() })
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.blocks.lock().expect("no holder panics").len()
     }
@@ -188,6 +198,6 @@ pub(crate) fn all(bytes: &[u8]) -> Vec<(&'static str, BlockSource)> {
         ("map", mapped(bytes, NEVER)),
         ("map, or positioned reads", undecided(bytes)),
         ("positioned reads", positioned(bytes, NEVER)),
-        ("positioned reads with a cache", positioned_cached(bytes, Arc::default())),
+        ("positioned reads with a cache", positioned_cached(bytes, KeepAll::generous())),
     ]
 }

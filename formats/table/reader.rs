@@ -79,6 +79,11 @@ pub struct Found {
     pub value: Slice,
 }
 
+/// Where a lookup will read. Only the reader that has [announced](TableReader::announce) the lookup knows
+/// what the bytes mean.
+#[derive(Clone, Copy, Debug)]
+pub struct Announced(pub [u8; 16]);
+
 /// See [`TableReader::cursor_maker`].
 pub type CursorMaker = Box<dyn Fn(&ReadOptions) -> Box<dyn TableCursor> + Send + Sync>;
 
@@ -104,6 +109,29 @@ pub trait TableReader: Send + Sync {
     /// As [`get`](TableReader::get).
     fn get_unfiltered(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Found>> {
         self.get(key, options)
+    }
+
+    /// Does the first half of [`get_unfiltered`](TableReader::get_unfiltered): finds where the entry would
+    /// be, and starts to load that into the processor's cache. A caller with many keys announces several
+    /// before it gets the first, so that they wait for memory together. `None`, the default, leaves all to
+    /// `get_unfiltered`, which also reports any error.
+    fn announce(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Option<Announced> {
+        let _ = (key, options);
+        None
+    }
+
+    /// Does the second half of the lookup of `key`, which this reader has announced.
+    ///
+    /// # Errors
+    /// As [`get`](TableReader::get).
+    fn get_announced(
+        &self,
+        announced: Announced,
+        key: &LookupKey<'_>,
+        options: &ReadOptions,
+    ) -> Result<Option<Found>> {
+        let _ = announced;
+        self.get_unfiltered(key, options)
     }
 
     /// Asks the device for the data that a lookup of `key` will read, and does not wait for it. If tables are

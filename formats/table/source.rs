@@ -158,6 +158,9 @@ impl CachedBlock {
     }
 }
 
+/// Memory that a reader has from a [`BlockCache`]. Dropping this gives it back.
+pub type Reservation = Box<dyn Send + Sync>;
+
 /// A cache of blocks. Many tables share it, and the engine keeps it within a budget.
 pub trait BlockCache: Send + Sync {
     /// The decoded block of table `table` that starts at `offset`, if it is cached.
@@ -202,6 +205,13 @@ pub trait BlockCache: Send + Sync {
     fn wants_too(&self, table: u64, offset: u64) -> bool {
         let _ = (table, offset);
         self.wants()
+    }
+
+    /// Gives `bytes` bytes of the cache's capacity to a reader, for what it keeps itself. Returns `None` if
+    /// the cache cannot spare them, which is the default.
+    fn reserve(&self, bytes: usize) -> Option<Reservation> {
+        let _ = bytes;
+        None
     }
 }
 
@@ -372,6 +382,11 @@ impl BlockSource {
     #[inline]
     pub fn wants_too(&self, offset: u64) -> bool {
         self.cache.as_ref().is_some_and(|cache| cache.wants_too(self.table, offset))
+    }
+
+    /// See [`BlockCache::reserve`].
+    pub fn reserve(&self, bytes: usize) -> Option<Reservation> {
+        self.cache.as_ref()?.reserve(bytes)
     }
 
     /// Inserts a decoded block that the cache [wants](BlockSource::wants).

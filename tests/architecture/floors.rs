@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 const FLOORS: &[(&str, &str)] = &[
     (
         "formats/block",
-        "block block_starts handle packing sections version < block_builder body filter < codec index < columns loader \
+        "block block_starts handle packing sections version < block_builder body filter < codec index < columns loader pinned \
          table_file < dict reader writer < index_walk salvage < cursor parts verify < table_reader < format",
     ),
     ("formats/block/dict", "values < rows < builder < layout_choice < codec"),

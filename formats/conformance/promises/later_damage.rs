@@ -52,7 +52,8 @@ pub(crate) fn check(subject: &Subject<'_>, stride: usize) {
     for (number, at) in (0..written.bytes.len()).step_by(STEP * stride).enumerate() {
         let is_mapped = number % 4 != 0;
         let file = Arc::new(Rotting { content: Mutex::new(Slice::copy_from(&written.bytes)), is_mapped });
-        let reader = subject.open(BlockSource::with_cache(file.clone(), Arc::new(KeepAll::default()), 7));
+        let cache = if number % 2 == 0 { KeepAll::generous() } else { Arc::default() };
+        let reader = subject.open(BlockSource::with_cache(file.clone(), cache, 7));
         let options = ReadOptions::default().with_sequential(number % 3 == 0);
         // The data stay out of the cache, so that the next reads meet the damage.
         let uncached = options.with_fill_cache(false);
@@ -76,7 +77,7 @@ pub(crate) fn caches_are_bypassed(subject: &Subject<'_>) {
     let always = plain.with_verify(Verify::Always);
     for is_mapped in [false, true] {
         let file = Arc::new(Rotting { content: Mutex::new(Slice::copy_from(&bytes)), is_mapped });
-        let cached = subject.open(BlockSource::with_cache(file.clone(), Arc::new(KeepAll::default()), 7));
+        let cached = subject.open(BlockSource::with_cache(file.clone(), KeepAll::generous(), 7));
         let uncached = subject.open(BlockSource::new(file.clone()));
         let get = |reader, options| ask_get(reader, entries, &middle.key, middle.trailer.seqno(), options);
         for reader in [&cached, &uncached] {

@@ -1,11 +1,14 @@
 //! A lookup finds the newest entry that its snapshot sees, even if that is a delete, and finds nothing for an
 //! absent key.
 
-use crate::model::ask_get;
+use crate::model::{ask_announced, ask_get};
 use crate::sources;
 use crate::subject::{Subject, stride};
 use esker_table::ReadOptions;
 use esker_table::key::MAX_SEQNO;
+
+/// So many lookups are announced together.
+const GROUP: usize = 5;
 
 pub(crate) fn check(subject: &Subject<'_>) {
     for content in subject.contents() {
@@ -24,6 +27,9 @@ pub(crate) fn check(subject: &Subject<'_>) {
                 for neighbour in neighbours(&entry.key) {
                     ask(&neighbour, MAX_SEQNO);
                 }
+            }
+            for group in content.entries.chunks(GROUP).step_by(stride()) {
+                ask_announced(&reader, group).unwrap_or_else(|error| panic!("{}: {error}", content.name));
             }
             for key in [&b""[..], b"\0", b"m", &[0xff; 400]] {
                 ask(key, MAX_SEQNO);

@@ -102,9 +102,16 @@ impl Pieces<'_> {
     #[inline]
     pub fn with<T>(payload: Mapped<'_>, at: u64, read: impl FnOnce(Pieces<'_>) -> Result<T>) -> Result<T> {
         let len = body_len(payload.len(), at)?;
-        payload.prefetch(0..AT_ONCE * PIECE);
-        payload.prefetch(len..payload.len());
+        Pieces::prefetch(&payload);
         ROOM.with_borrow_mut(|room| read(Pieces { payload, at, len, copy: &mut room.0, loaded: 0 }))
+    }
+
+    /// Starts to load the front and the checksums of a payload into the processor's cache.
+    #[inline]
+    pub fn prefetch(payload: &Mapped<'_>) {
+        let checksums = payload.len().div_ceil(PIECE + CHECKSUM) * CHECKSUM;
+        payload.prefetch(0..AT_ONCE * PIECE);
+        payload.prefetch(payload.len().saturating_sub(checksums)..payload.len());
     }
 
     /// The length of the body.

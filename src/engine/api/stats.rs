@@ -67,7 +67,8 @@ pub struct Stats {
     pub cache_hits: u64,
     /// Blocks that were not in the block cache.
     pub cache_misses: u64,
-    /// Bytes that the block cache holds, including [`pair_cache_bytes`](Stats::pair_cache_bytes).
+    /// Bytes that the block cache holds, including [`pair_cache_bytes`](Stats::pair_cache_bytes), and the
+    /// indexes and filters that open tables have pinned.
     pub cache_bytes: u64,
     /// How many times the cache of pairs answered in place of a table. Only a store that is larger than
     /// memory uses it.

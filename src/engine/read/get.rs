@@ -13,12 +13,17 @@ use crate::error::{Error, Result};
 use crate::fs::no_wait;
 use crate::metrics::add;
 use crate::tables::{Asker, LevelView, Table, TableSlot};
-use esker_table::{Found, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
+use esker_table::{Announced, Found, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
+use std::borrow::Cow;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// How many blocks a lookup of many keys has under way, enough for the queue of a device.
 const AHEAD: usize = 128;
+
+/// How many keys of such a lookup wait for memory together.
+const TOGETHER: usize = 8;
 
 /// A value and its expiry.
 #[derive(Clone, Debug)]
@@ -148,29 +153,50 @@ impl ReadState {
         Ok(value)
     }
 
-    /// For each key, its value at `point`, in the order of `keys`. The lookups run in ascending key
-    /// order, so that neighbouring keys share blocks. The device is asked for the blocks of [`AHEAD`] keys
-    /// together.
+    /// For each key, its value at `point`, in the order of `keys`. If the tables are not in memory, the
+    /// device is asked for the blocks of [`AHEAD`] keys at once.
     pub(crate) fn multi_get<K: AsRef<[u8]>>(
         &self,
         keys: &[K],
         point: &ReadPoint,
         options: &ReadOptions,
     ) -> Vec<Result<Option<Slice>>> {
-        let mut order: Vec<usize> = (0..keys.len()).collect();
-        order.sort_unstable_by(|&a, &b| keys[a].as_ref().cmp(keys[b].as_ref()));
-        let mut values: Vec<Result<Option<Slice>>> = (0..keys.len()).map(|_| Ok(None)).collect();
+        let mut values = Vec::with_capacity(keys.len());
         let mut wanted = Vec::with_capacity(keys.len().min(AHEAD));
-        for part in order.chunks(AHEAD) {
-            wanted.extend(part.iter().map(|&i| (i, LookupKey::new(keys[i].as_ref(), point.seqno))));
+        for part in keys.chunks(AHEAD) {
+            wanted.clear();
+            wanted.extend(part.iter().map(|key| LookupKey::new(key.as_ref(), point.seqno)));
             if part.len() > 1 && self.is_cold(part.len()) {
-                wanted.iter().for_each(|(_, key)| self.prefetch(key, options));
+                wanted.iter().for_each(|key| self.prefetch(key, options));
             }
-            for (i, key) in wanted.drain(..) {
-                values[i] = Lookup::new(self, &key, Some(point), options).run();
-            }
+            self.get_together(&wanted, point, options, &mut values);
         }
         values
+    }
+
+    /// Appends the values of `keys`. [`TOGETHER`] lookups find their blocks before the first is read.
+    fn get_together(
+        &self,
+        keys: &[LookupKey<'_>],
+        point: &ReadPoint,
+        options: &ReadOptions,
+        values: &mut Vec<Result<Option<Slice>>>,
+    ) {
+        let mut begun = Vec::with_capacity(keys.len().min(TOGETHER));
+        for group in keys.chunks(TOGETHER) {
+            for key in group {
+                let mut lookup = Lookup::new(self, key, Some(point), options);
+                let mut step = lookup.begin();
+                // The cache of pairs may spare the table.
+                if let Ok(Step::Ask(candidate)) = &mut step
+                    && !self.is_larger_than_memory()
+                {
+                    candidate.announced = candidate.table.announce(key, options);
+                }
+                begun.push((lookup, step));
+            }
+            values.extend(begun.drain(..).map(|(mut lookup, step)| lookup.finish(step)));
+        }
     }
 
     /// Starts to load the block that probably ends the lookup of `key`. Ignores errors, which the lookup
@@ -221,13 +247,25 @@ struct Lookup<'a> {
     seqno: SeqNo,
     /// If not, the result may have any bytes.
     needs_value: bool,
-}
-
-/// The counters of one lookup. They are added to the shared metrics once, at the end.
-#[derive(Default)]
-struct ProbeCounts {
+    /// The number of runs that have been considered.
+    runs: usize,
+    /// These counts are added to the shared metrics once, at the end.
     probes: u64,
     filter_negatives: u64,
+}
+
+/// What a lookup does next.
+enum Step<'a> {
+    Answer(Option<Slice>),
+    Ask(Candidate<'a>),
+}
+
+/// A table whose filter allows the key.
+struct Candidate<'a> {
+    table: Cow<'a, Arc<Table>>,
+    /// The newest range tombstone of the table that covers the key.
+    cover: Option<SeqNo>,
+    announced: Option<Announced>,
 }
 
 impl<'a> Lookup<'a> {
@@ -238,24 +276,41 @@ impl<'a> Lookup<'a> {
         point: Option<&'a ReadPoint>,
         options: &'a ReadOptions,
     ) -> Lookup<'a> {
-        Lookup { state, key, point, options, validity: Validity::Lasting, seqno: 0, needs_value: true }
+        Lookup {
+            state,
+            key,
+            point,
+            options,
+            validity: Validity::Lasting,
+            seqno: 0,
+            needs_value: true,
+            runs: 0,
+            probes: 0,
+            filter_negatives: 0,
+        }
     }
 
     fn run(&mut self) -> Result<Option<Slice>> {
-        let mut counts = ProbeCounts::default();
-        let found = self.search(&mut counts);
+        let step = self.begin();
+        self.finish(step)
+    }
+
+    /// Goes on from the result of [`begin`](Lookup::begin), and counts the lookup.
+    #[inline(always)]
+    fn finish(&mut self, step: Result<Step<'a>>) -> Result<Option<Slice>> {
+        let found = step.and_then(|step| self.search_on(step));
         // A refused attempt counts when it is repeated.
         if found.is_err() && no_wait::is_on() {
             return found;
         }
         let read = self.state.metrics().read.mine();
         let gets = read.gets.fetch_add(1, Ordering::Relaxed) + 1;
-        if counts.probes > 1 && gets.is_multiple_of(toll::SAMPLED_GETS) {
-            self.pay_toll(counts.probes - 1);
+        if self.probes > 1 && gets.is_multiple_of(toll::SAMPLED_GETS) {
+            self.pay_toll(self.probes - 1);
         }
         add(&read.hits, u64::from(matches!(found, Ok(Some(_)))));
-        add(&read.table_probes, counts.probes);
-        add(&read.filter_negatives, counts.filter_negatives);
+        add(&read.table_probes, self.probes);
+        add(&read.filter_negatives, self.filter_negatives);
         found
     }
 
@@ -265,33 +320,61 @@ impl<'a> Lookup<'a> {
         tables.take(passed_tables as usize).for_each(toll::pay_for_probe);
     }
 
-    fn search(&mut self, counts: &mut ProbeCounts) -> Result<Option<Slice>> {
+    /// Searches the memtables, and the filters up to the first table that may have the key.
+    #[inline(always)]
+    fn begin(&mut self) -> Result<Step<'a>> {
         let (state, key) = (self.state, self.key);
         for memtable in state.memtables() {
             let cover = memtable.covering_tombstone(key.user_key, key.snapshot);
             if let Some(found) = memtable.get(key) {
-                return self.value_of(found, cover, None);
+                return self.value_of(found, cover, None).map(Step::Answer);
             }
             if cover.is_some() {
-                return Ok(None);
+                return Ok(Step::Answer(None));
             }
         }
-        let mut held = None;
-        for view in state.runs() {
+        self.next_table()
+    }
+
+    #[inline(always)]
+    fn next_table(&mut self) -> Result<Step<'a>> {
+        let (state, key) = (self.state, self.key);
+        for view in &state.runs()[self.runs..] {
+            self.runs += 1;
             let Some(slot) = table_for(view, key) else { continue };
-            let table = slot.table_held_by(&mut held)?;
+            let table = slot.table()?;
             let cover = table.covering_tombstone(key.user_key, key.snapshot)?;
-            counts.probes += 1;
-            if !table.may_contain(key.hash)? {
-                counts.filter_negatives += 1;
-            } else if let Some(found) = state.entry_in(table, key, self.options, Asker::Get)? {
-                return self.value_of(found, cover, Some(table.path()));
+            self.probes += 1;
+            if table.may_contain(key.hash)? {
+                return Ok(Step::Ask(Candidate { table, cover, announced: None }));
             }
+            self.filter_negatives += 1;
             if cover.is_some() {
                 break;
             }
         }
-        Ok(None)
+        Ok(Step::Answer(None))
+    }
+
+    #[inline(always)]
+    fn search_on(&mut self, mut step: Step<'a>) -> Result<Option<Slice>> {
+        loop {
+            let Candidate { table, cover, announced } = match step {
+                Step::Answer(answer) => return Ok(answer),
+                Step::Ask(candidate) => candidate,
+            };
+            let found = match announced {
+                Some(announced) => table.get_announced(announced, self.key, self.options)?,
+                None => self.state.entry_in(&table, self.key, self.options, Asker::Get)?,
+            };
+            if let Some(found) = found {
+                return self.value_of(found, cover, Some(table.path()));
+            }
+            if cover.is_some() {
+                return Ok(None);
+            }
+            step = self.next_table()?;
+        }
     }
 
     /// The value of a key whose newest entry is `found`. `cover` is the newest tombstone that covers the key

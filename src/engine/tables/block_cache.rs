@@ -3,7 +3,7 @@
 //!
 //! It also owns the [cache of pairs](super::pair_cache), because both live in the same memory. Pairs take
 //! what they need, up to a limit, and blocks get the rest. So no scan evicts a pair, and a store without
-//! cached pairs has all the memory for blocks.
+//! cached pairs has all the memory for blocks, apart from what open tables have reserved.
 
 use super::admission::AdmissionFilter;
 use super::pair_cache::{Asker, PairCache, PairId};
@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::fork::Origin;
 use crate::metrics::{Metrics, add};
 use crate::sync::std_lock;
-use esker_table::{BlockCache, CachedBlock, Found, LookupKey, ReadOptions, Slice, Verify};
+use esker_table::{BlockCache, CachedBlock, Found, LookupKey, ReadOptions, Reservation, Slice, Verify};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use std::hash::BuildHasher;
@@ -52,6 +52,9 @@ const STEPS: u64 = 64;
 /// Pairs take at most this many of the steps. Blocks need little then, because the page cache holds them too.
 const STEPS_FOR_PAIRS: u64 = 56;
 
+/// Open tables may reserve one in `RESERVABLE_OF` bytes of the capacity. Nothing evicts these.
+const RESERVABLE_OF: u64 = 3;
+
 /// What the stores of a pool share.
 struct Shared {
     blocks: Cache<BlockId, CachedBlock, ByBytes, Mix>,
@@ -69,6 +72,8 @@ struct Shared {
 struct Division {
     /// The capacity for blocks and pairs together.
     total: u64,
+    /// What open tables have reserved of it.
+    reserved: u64,
     /// The capacity for blocks.
     blocks: u64,
     /// The most that pairs may take.
@@ -80,9 +85,9 @@ struct Division {
 impl Shared {
     /// Gives the blocks what the pairs leave, once these have used their credit.
     fn divide(&self, division: &mut Division) {
-        let mut blocks = division.total;
+        let mut blocks = division.total.saturating_sub(division.reserved);
         if let Some(pairs) = self.pairs.get() {
-            let step = (division.total / STEPS).max(1);
+            let step = (blocks / STEPS).max(1);
             let most = step * STEPS_FOR_PAIRS;
             if most != division.pairs {
                 division.pairs = most;
@@ -108,6 +113,24 @@ impl Shared {
     }
 }
 
+/// Capacity that an open table has reserved.
+struct Reserved {
+    shared: Arc<Shared>,
+    bytes: u64,
+    origin: Origin,
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        // In a forked child, the locks may be held for ever.
+        if !self.origin.is_inherited() {
+            let mut division = std_lock(&self.shared.division);
+            division.reserved -= self.bytes;
+            self.shared.divide(&mut division);
+        }
+    }
+}
+
 /// A cache of blocks, decoded or as they are stored, and of hot pairs.
 pub(crate) struct CachedBlocks {
     shared: Arc<Shared>,
@@ -129,7 +152,7 @@ impl CachedBlocks {
             seen: AdmissionFilter::new(bytes / BYTES_PER_OFFER),
             pairs: OnceLock::new(),
             max_bytes: bytes,
-            division: Mutex::new(Division { total: bytes, blocks: bytes, pairs: 0, credit: 0 }),
+            division: Mutex::new(Division { total: bytes, reserved: 0, blocks: bytes, pairs: 0, credit: 0 }),
         };
         CachedBlocks::of_store(Arc::new(shared), 0, metrics)
     }
@@ -151,9 +174,10 @@ impl CachedBlocks {
         self.shared.divide(&mut division);
     }
 
-    /// The memory of the cached blocks and pairs in bytes.
+    /// The memory of the cached blocks and pairs, and what open tables have reserved, in bytes.
     pub(crate) fn bytes_used(&self) -> u64 {
-        self.shared.blocks.weight() + self.pair_bytes()
+        let reserved = std_lock(&self.shared.division).reserved;
+        self.shared.blocks.weight() + self.pair_bytes() + reserved
     }
 
     /// The memory of the cached pairs in bytes.
@@ -273,6 +297,17 @@ impl BlockCache for CachedBlocks {
         !self.is_full.load(Ordering::Relaxed)
     }
 
+    fn reserve(&self, bytes: usize) -> Option<Reservation> {
+        let bytes = bytes as u64;
+        let mut division = std_lock(&self.shared.division);
+        if division.reserved.saturating_add(bytes) > division.total / RESERVABLE_OF {
+            return None;
+        }
+        division.reserved += bytes;
+        self.shared.divide(&mut division);
+        Some(Box::new(Reserved { shared: self.shared.clone(), bytes, origin: self.origin }))
+    }
+
     fn wants_too(&self, table: u64, offset: u64) -> bool {
         self.shared.seen.again(Mix::default().hash_one((self.store, table, offset)))
     }
@@ -307,6 +342,23 @@ mod tests {
                 assert!(block.iter().all(|&b| b == offset as u8));
             }
         }
+    }
+
+    #[test]
+    fn reservations_take_from_the_blocks_until_they_are_dropped() {
+        const CAPACITY: usize = 3 << 20;
+        let cache = CachedBlocks::new(CAPACITY as u64, 4096, Arc::default());
+        let fill =
+            |from: u64| (from..from + 4000).for_each(|at| offer(&cache, at, Slice::from(vec![0; 4096])));
+        fill(0);
+        let reserved = cache.reserve(CAPACITY / 3).unwrap();
+        assert!(cache.reserve(1).is_none());
+        fill(4000);
+        assert!((CAPACITY * 9 / 10..=CAPACITY).contains(&(cache.bytes_used() as usize)));
+        drop(reserved);
+        assert!(cache.bytes_used() as usize <= CAPACITY / 3 * 2);
+        fill(8000);
+        assert!(cache.bytes_used() as usize > CAPACITY * 9 / 10 && cache.reserve(CAPACITY / 3).is_some());
     }
 
     #[test]

@@ -11,8 +11,8 @@ use crate::manifest::FileMeta;
 use esker_table::key::MAX_SEQNO;
 use esker_table::stripes::Share;
 use esker_table::{
-    CursorMaker, Found, Fragments, LookupKey, Properties, RangeTombstone, RawBlock, ReadOptions, Run, SeqNo,
-    TableCursor, TableError, TableReader, Trailer,
+    Announced, CursorMaker, Found, Fragments, LookupKey, Properties, RangeTombstone, RawBlock, ReadOptions,
+    Run, SeqNo, TableCursor, TableError, TableReader, Trailer,
 };
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -97,6 +97,21 @@ impl Table {
         let any = LookupKey { snapshot: MAX_SEQNO, ..*key };
         let found = self.reader.get_unfiltered(&any, options).map_err(|e| self.fail(e))?;
         Ok(found.map(|f| Found { trailer: f.trailer.with_seqno(seqno), value: f.value }))
+    }
+
+    /// See [`TableReader::announce`]. `None` also if the table is not [plain](Table::is_plain).
+    pub(crate) fn announce(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Option<Announced> {
+        if self.is_plain() { self.reader.announce(key, options) } else { None }
+    }
+
+    /// Like [`get`](Table::get), for a lookup that this table has announced.
+    pub(crate) fn get_announced(
+        &self,
+        announced: Announced,
+        key: &LookupKey<'_>,
+        options: &ReadOptions,
+    ) -> Result<Option<Found>> {
+        self.reader.get_announced(announced, key, options).map_err(|e| self.fail(e))
     }
 
     /// See [`TableReader::prefetch`].

@@ -320,16 +320,6 @@ impl TableSlot {
         }
     }
 
-    /// Like [`table`](TableSlot::table), but `held` keeps a table that is not resident. So a loop over many
-    /// slots has nothing to drop.
-    #[inline(always)]
-    pub(crate) fn table_held_by<'a>(&'a self, held: &'a mut Option<Arc<Table>>) -> Result<&'a Table> {
-        match self.resident() {
-            Some(table) => Ok(table),
-            None => Ok(held.insert(self.open()?)),
-        }
-    }
-
     /// Verifies all of the file. That takes a new reader, because an open one has parts of it in memory.
     pub(crate) fn verify(&self) -> Result<()> {
         self.shared.verify_file(&self.meta, self.file.bytes(false)?, &self.file.path())

@@ -303,6 +303,7 @@ pub fn block_decode(data: &[u8]) {
         0 => {
             let probe = rest.get(..3).unwrap_or_default();
             block::rows(rest, probe);
+            block::pieces(rest, probe);
             block::block(rest, probe).map(drop)
         }
         1 => block::range_tombstones(rest).map(drop),
