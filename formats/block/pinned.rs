@@ -6,10 +6,10 @@
 use crate::block::Block;
 use crate::filter::{Filter, LoadedFilter};
 use crate::index::handle_at;
+use esker_table::codec::compression::TAG_NONE;
 use esker_table::layout::sections::Section;
 use esker_table::layout::stored;
 use esker_table::{BlockSource, Reservation, Result, Slice, TableError};
-use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -17,6 +17,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// paid, and no sooner than after [`MIN_READS`].
 const BYTES_PER_READ: usize = 512;
 const MIN_READS: usize = 32;
+
+/// After a refusal, the next attempt comes when the reads have doubled. Counting writes a line that threads
+/// share, so it ends at this multiple of the first number.
+const PATIENCE: usize = 1 << 10;
 
 /// The parts of a table that can be pinned.
 pub(crate) struct Parts<'a> {
@@ -48,6 +52,7 @@ pub(crate) struct Pinned {
 pub(crate) struct Pin {
     pinned: OnceLock<Option<Pinned>>,
     reads: AtomicUsize,
+    /// A power of two.
     enough: usize,
 }
 
@@ -55,7 +60,8 @@ impl Pin {
     /// For parts of so many bytes.
     pub(crate) fn new(bytes: usize) -> Pin {
         let pinned = if bytes == 0 { OnceLock::from(None) } else { OnceLock::new() };
-        Pin { pinned, reads: AtomicUsize::new(0), enough: MIN_READS.max(bytes / BYTES_PER_READ) }
+        let enough = MIN_READS.max(bytes / BYTES_PER_READ).next_power_of_two();
+        Pin { pinned, reads: AtomicUsize::new(0), enough }
     }
 
     #[inline]
@@ -66,27 +72,24 @@ impl Pin {
     /// Counts a read. Returns whether the caller shall [load](Pin::load) the parts now.
     #[inline]
     pub(crate) fn is_due(&self) -> bool {
-        self.pinned.get().is_none() && self.reads.fetch_add(1, Ordering::Relaxed) + 1 == self.enough
+        if self.pinned.get().is_some() {
+            return false;
+        }
+        let reads = self.reads.fetch_add(1, Ordering::Relaxed) + 1;
+        reads >= self.enough && reads.is_power_of_two()
     }
 
     /// A failure is no error here: it concerns only the reads that need the damaged part.
     #[cold]
     pub(crate) fn load(&self, source: &BlockSource, parts: &Parts<'_>) {
-        match load(source, parts) {
-            // This read must not wait for the device, but a later one may.
-            Err(TableError::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => {
-                self.reads.store(0, Ordering::Relaxed);
-            }
-            loaded => drop(self.pinned.set(loaded.unwrap_or(None))),
+        let loaded = load(source, parts).unwrap_or(None);
+        if loaded.is_some() || self.reads.load(Ordering::Relaxed) / self.enough >= PATIENCE {
+            self.pinned.get_or_init(|| loaded);
         }
     }
 }
 
 fn load(source: &BlockSource, parts: &Parts<'_>) -> Result<Option<Pinned>> {
-    // If the tables exceed memory, the cache has better uses.
-    if source.prefers_positions() {
-        return Ok(None);
-    }
     let Some(memory) = source.reserve(parts.bytes()) else { return Ok(None) };
     let filter = parts.filter.map(|filter| filter.load(source)).transpose()?;
     let partitions = match &parts.partitions {
@@ -108,6 +111,9 @@ fn load_partitions(source: &BlockSource, section: &Section, root: &Block<'_>) ->
         let start = (handle.offset - section.offset) as usize;
         let partition = all.slice(start..start + handle.len as usize);
         stored::check(&partition, handle.offset)?;
+        if stored::tag(&partition) != Some(TAG_NONE) {
+            return Err(TableError::corruption(handle.offset, "an index partition is compressed"));
+        }
         bodies.push(stored::body(partition, handle.offset)?);
     }
     Ok(bodies)

@@ -194,7 +194,8 @@ pub trait TableReader: Send + Sync {
     /// `Corruption` for the first damage found. `Io` and `Unsupported` as in [`get`](TableReader::get).
     fn verify(&self) -> Result<()>;
 
-    /// The heap memory of this reader in bytes, without cached blocks.
+    /// The heap memory of this reader in bytes, without cached blocks and
+    /// [reserved](crate::BlockCache::reserve) memory.
     fn heap_bytes(&self) -> usize;
 
     /// For tools: describes each part of the file in one line, with its offset, its length and its meaning.

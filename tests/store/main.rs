@@ -33,6 +33,7 @@ mod old_tables;
 mod operators;
 mod own_formats;
 mod panics;
+mod pinning;
 mod queue;
 mod rate_limits;
 mod readers;

@@ -173,9 +173,7 @@ impl Core {
         let tables = versions.iter().map(|version| version.bytes()).sum();
         let (env, mode) = (&self.store.env, self.caches.tables.read_mode());
         mode.choose(tables, self.settings.memory_budget as u64, env.memory_limit());
-        if !mode.is_pread() {
-            self.caches.blocks.forget_pairs();
-        }
+        self.caches.blocks.set_scarce(mode.is_pread());
     }
 
     /// Passes `result` through. If it is an error, makes the store read-only, unless the error is only a lack

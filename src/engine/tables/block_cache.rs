@@ -11,6 +11,7 @@ use super::sharded::{Mix, sharded};
 use super::table::Table;
 use crate::error::Result;
 use crate::fork::Origin;
+use crate::fs::no_wait;
 use crate::metrics::{Metrics, add};
 use crate::sync::std_lock;
 use esker_table::{BlockCache, CachedBlock, Found, LookupKey, ReadOptions, Reservation, Slice, Verify};
@@ -52,8 +53,9 @@ const STEPS: u64 = 64;
 /// Pairs take at most this many of the steps. Blocks need little then, because the page cache holds them too.
 const STEPS_FOR_PAIRS: u64 = 56;
 
-/// Open tables may reserve one in `RESERVABLE_OF` bytes of the capacity. Nothing evicts these.
-const RESERVABLE_OF: u64 = 3;
+/// Open tables may reserve one in `RESERVABLE_OF` bytes of the capacity. Nothing evicts these, so they must
+/// stay a minor part when sealed memtables shrink the cache to two fifths.
+const RESERVABLE_OF: u64 = 8;
 
 /// What the stores of a pool share.
 struct Shared {
@@ -139,6 +141,8 @@ pub(crate) struct CachedBlocks {
     is_full: AtomicBool,
     /// Whether pairs of this store may be cached.
     has_pairs: AtomicBool,
+    /// Whether the tables of this store exceed memory. The cache then has better uses than reservations.
+    is_scarce: AtomicBool,
     origin: Origin,
     metrics: Arc<Metrics>,
 }
@@ -163,8 +167,8 @@ impl CachedBlocks {
     }
 
     fn of_store(shared: Arc<Shared>, store: u64, metrics: Arc<Metrics>) -> CachedBlocks {
-        let (offers, is_full, has_pairs, origin) = Default::default();
-        CachedBlocks { shared, store, offers, is_full, has_pairs, origin, metrics }
+        let (offers, is_full, has_pairs, is_scarce, origin) = Default::default();
+        CachedBlocks { shared, store, offers, is_full, has_pairs, is_scarce, origin, metrics }
     }
 
     /// Sets the capacity in bytes. Evicts at once if it shrinks.
@@ -232,8 +236,16 @@ impl CachedBlocks {
         Some(answer.into_found())
     }
 
+    /// Takes note whether the tables of this store exceed memory.
+    pub(crate) fn set_scarce(&self, is_scarce: bool) {
+        self.is_scarce.store(is_scarce, Ordering::Relaxed);
+        if !is_scarce {
+            self.forget_pairs();
+        }
+    }
+
     /// Gives the memory of this store's pairs back to the blocks, which cannot evict them.
-    pub(crate) fn forget_pairs(&self) {
+    fn forget_pairs(&self) {
         if self.has_pairs.swap(false, Ordering::Relaxed)
             && let Some(pairs) = self.shared.pairs.get()
         {
@@ -298,6 +310,10 @@ impl BlockCache for CachedBlocks {
     }
 
     fn reserve(&self, bytes: usize) -> Option<Reservation> {
+        // Filling the memory would hold up a read that must not wait, or get it refused.
+        if no_wait::is_on() || self.is_scarce.load(Ordering::Relaxed) {
+            return None;
+        }
         let bytes = bytes as u64;
         let mut division = std_lock(&self.shared.division);
         if division.reserved.saturating_add(bytes) > division.total / RESERVABLE_OF {
@@ -346,19 +362,28 @@ mod tests {
 
     #[test]
     fn reservations_take_from_the_blocks_until_they_are_dropped() {
-        const CAPACITY: usize = 3 << 20;
+        const CAPACITY: usize = 4 << 20;
         let cache = CachedBlocks::new(CAPACITY as u64, 4096, Arc::default());
         let fill =
             |from: u64| (from..from + 4000).for_each(|at| offer(&cache, at, Slice::from(vec![0; 4096])));
         fill(0);
-        let reserved = cache.reserve(CAPACITY / 3).unwrap();
+        let reserved = cache.reserve(CAPACITY / 8).unwrap();
         assert!(cache.reserve(1).is_none());
         fill(4000);
         assert!((CAPACITY * 9 / 10..=CAPACITY).contains(&(cache.bytes_used() as usize)));
         drop(reserved);
-        assert!(cache.bytes_used() as usize <= CAPACITY / 3 * 2);
+        assert!(cache.bytes_used() as usize <= CAPACITY / 8 * 7);
         fill(8000);
-        assert!(cache.bytes_used() as usize > CAPACITY * 9 / 10 && cache.reserve(CAPACITY / 3).is_some());
+        assert!(cache.bytes_used() as usize > CAPACITY * 9 / 10 && cache.reserve(CAPACITY / 8).is_some());
+    }
+
+    #[test]
+    fn nothing_is_reserved_in_a_hurry_or_beyond_memory() {
+        let cache = CachedBlocks::new(1 << 20, 4096, Arc::default());
+        assert_eq!(no_wait::attempt(|| cache.reserve(1).is_some()), Some(false));
+        assert!(cache.reserve(1).is_some());
+        cache.set_scarce(true);
+        assert!(cache.reserve(1).is_none());
     }
 
     #[test]
