@@ -282,7 +282,8 @@ impl BlockSource {
     }
 
     /// A range of the map, from which a lookup can copy the few bytes that it needs. That is cheaper than the
-    /// cache. `None` if the file is not mapped, or [prefers positions](BlockSource::prefers_positions).
+    /// cache. `None` if the file is not mapped, [prefers positions](BlockSource::prefers_positions), or is
+    /// known to be damaged.
     ///
     /// # Errors
     /// As [`read`](BlockSource::read).

@@ -4,7 +4,7 @@ use crate::{key, noise};
 use esker::options::ByLevel;
 use esker::stats::Event;
 use esker::tools::{Backups, RepairOptions};
-use esker::{Builder, Db, Error, KeyspaceOptions};
+use esker::{Builder, Db, Error, KeyspaceOptions, ReadOptions, Readable};
 use esker_format_block::BlockFormat;
 use esker_table::footer::MAGIC;
 use esker_table::{
@@ -163,4 +163,28 @@ fn compactions_copy_no_long_value_in_any_format() {
         assert!((1..LEN).contains(&written), "{format}: {written} bytes");
         assert!((0..VALUES).all(|i| db.get(key(i)).unwrap().unwrap() == noise(i, LEN)));
     }
+}
+
+/// Who has other copies finds the lost keys by a scan. So no get may hide what a scan cannot read.
+#[test]
+fn gets_and_scans_lose_the_same_keys_of_a_damaged_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path()).unwrap();
+    (0..2_000).for_each(|i| db.put(key(i), noise(i, 100)).unwrap());
+    db.flush().and(db.close()).unwrap();
+    let table = a_table(dir.path());
+    let mut bytes = std::fs::read(&table).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(&table, bytes).unwrap();
+
+    let db = Db::open(dir.path()).unwrap();
+    db.scrub_now().unwrap();
+    while db.scrub_stats().is_requested {
+        std::thread::yield_now();
+    }
+    assert_eq!(db.stats().unreadable_tables, 1);
+    let scanned = db.with(ReadOptions::new().skip_damaged(true)).range(..).map(Result::unwrap).count();
+    assert!(scanned < 2_000);
+    assert_eq!((0..2_000).filter(|i| db.get(key(*i)).is_ok()).count(), scanned);
 }

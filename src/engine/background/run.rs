@@ -12,7 +12,7 @@ use crate::event::Event;
 use crate::hook::CompactionInfo;
 use crate::job::JobKind;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::FileMeta;
+use crate::manifest::{DataFile, FileMeta};
 use crate::store::Core;
 use crate::tables::TableSlot;
 use crate::workers::stand_in;
@@ -238,6 +238,11 @@ fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, pick: &Pick, erro
         .find(|&number| is_at(number, error.damaged_table()))
         .filter(|_| keyspace.options().keep_unreadable || pick.reason == Reason::Rescue);
     let Some(number) = damaged.or(attached.map(|table| table.number)) else { return false };
+    for DataFile::Table(meta) in keyspace.version().files() {
+        if Some(meta.number) == damaged {
+            meta.guard.mark_damaged();
+        }
+    }
     keyspace.unreadable.add(number, error);
     core.store.events.report(error);
     true

@@ -205,7 +205,7 @@ impl FileGuard {
         })
     }
 
-    /// Notes that scrubbing has found the file damaged.
+    /// Notes that scrubbing or a compaction has found the file damaged.
     pub(crate) fn mark_damaged(&self) {
         self.damaged.store(true, Ordering::Relaxed);
     }

@@ -10,6 +10,7 @@
 //! (`RWF_DONTCACHE`) saves no reads from the device, because a cached page also holds parts of other blocks.
 
 use crate::fs::LazyFile;
+use crate::manifest::FileGuard;
 use esker_table::{Advice, ByteSource, Mapped, Slice};
 use std::io;
 use std::sync::Arc;
@@ -46,12 +47,18 @@ pub(super) struct MappedTable {
     map: Arc<dyn ByteSource>,
     file: LazyFile,
     read_mode: Arc<ReadMode>,
+    guard: Arc<FileGuard>,
 }
 
 impl MappedTable {
-    pub(super) fn new(map: Arc<dyn ByteSource>, file: LazyFile, read_mode: &Arc<ReadMode>) -> MappedTable {
+    pub(super) fn new(
+        map: Arc<dyn ByteSource>,
+        file: LazyFile,
+        read_mode: &Arc<ReadMode>,
+        guard: &Arc<FileGuard>,
+    ) -> MappedTable {
         file.advise(Advice::Random, 0, file.len());
-        MappedTable { map, file, read_mode: read_mode.clone() }
+        MappedTable { map, file, read_mode: read_mode.clone(), guard: guard.clone() }
     }
 }
 
@@ -74,7 +81,12 @@ impl ByteSource for MappedTable {
     }
 
     fn mapped(&self, offset: u64, len: usize) -> io::Result<Option<Mapped<'_>>> {
-        if self.read_mode.is_pread() { Ok(None) } else { self.map.mapped(offset, len) }
+        // A damaged table is replaced by what its scans can read. A get that read only the intact pieces of a
+        // block would return an entry that is about to be lost, and nobody would fetch it from another copy.
+        if self.read_mode.is_pread() || self.guard.is_damaged() {
+            return Ok(None);
+        }
+        self.map.mapped(offset, len)
     }
 
     fn populate(&self, offset: u64, len: usize) -> io::Result<()> {

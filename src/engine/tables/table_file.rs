@@ -127,7 +127,8 @@ impl TableFile {
         let spare = map.clone();
         let open =
             move || Ok(this.open().ok().filter(|file| file.len() == len).unwrap_or_else(|| spare.clone()));
-        Ok(Arc::new(MappedTable::new(map, LazyFile::new(&self.dir.env, len, open), &self.dir.read_mode)))
+        let file = LazyFile::new(&self.dir.env, len, open);
+        Ok(Arc::new(MappedTable::new(map, file, &self.dir.read_mode, &self.meta.guard)))
     }
 
     /// The file's bytes as the device has them.

@@ -208,6 +208,7 @@ impl Store {
             number,
             format: esker_table::FormatId(0),
             size: 1,
+            checksum: None,
             smallest: b"b".to_vec(),
             largest: b"s".to_vec(),
             largest_exclusive: false,
