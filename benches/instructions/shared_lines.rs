@@ -24,6 +24,9 @@ const RUNS: u64 = 4;
 /// So many records are in tables, and so many more in the memtable. Their log is long enough to be mapped.
 const RECORDS: u64 = 600;
 
+/// Threads share the counter of a table's reads until it is pinned. So many gets pin every table.
+const WARMING_GETS: u64 = 64 * RUNS;
+
 /// The first mark begins a turn, and the second ends it.
 static MARKS: [AtomicU8; 2] = [const { AtomicU8::new(0) }; 2];
 
@@ -133,6 +136,7 @@ pub(crate) fn take_turns(dir: &Path) -> Result<()> {
     let expiring = db.create_keyspace("expiring", KeyspaceOptions::new())?;
     expiring.put_expiring("lease", "held", SystemTime::now() + Duration::from_secs(86_400))?;
     (RECORDS..2 * RECORDS).map(record).try_for_each(|(key, value)| db.put(key, value))?;
+    (0..WARMING_GETS).try_for_each(|n| db.get(record(n).0).map(drop))?;
     let (stage, barrier) = (Stage { snapshot: db.snapshot(), db, expiring }, Barrier::new(THREADS));
     let work = |thread: usize| {
         let mut is_right = true;

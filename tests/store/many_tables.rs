@@ -82,7 +82,9 @@ fn a_hot_table_stays_open_while_others_pass() {
         db.with(esker::ReadOptions::default().verify(true)).get(ordered_key(n)).unwrap().unwrap();
         env.calls() - before
     };
-    let (cold, hot) = (calls_of_get(PAIRS / 2), calls_of_get(PAIRS / 2));
+    let cold = calls_of_get(PAIRS / 2);
+    // One of these gets also loads what the table pins.
+    let hot = (0..100).map(|_| calls_of_get(PAIRS / 2)).min().unwrap();
     assert!(0 < hot && hot < cold);
     for n in 0..PAIRS {
         calls_of_get(n);
