@@ -17,8 +17,8 @@ use esker_table::{
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-/// Names the file in the error of a format. A failure of the device may pass. But once scrubbing has failed
-/// to read the table too, it counts as damage, so that the program turns to its other copies.
+/// Names the file in the error of a format. A failure of the device may pass. But once the table is known to
+/// be damaged, it counts as damage too, so that the program turns to its other copies.
 pub(super) fn read_error(meta: &FileMeta, path: &Path, error: TableError) -> Error {
     match Error::table(path, error) {
         error if error.is_shortage() => error,
