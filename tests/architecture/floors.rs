@@ -11,7 +11,7 @@ const FLOORS: &[(&str, &str)] = &[
         "block block_starts handle packing sections version < block_builder body filter < codec index < columns loader pinned \
          table_file < dict reader writer < index_walk salvage < cursor parts verify < table_reader < format",
     ),
-    ("formats/block/dict", "values < rows < builder < layout_choice < codec"),
+    ("formats/block/dict", "alphabet < values < rows < builder < layout_choice < codec"),
     ("formats/conformance", "sources < subject < model < promises"),
     (
         "formats/conformance/promises",

@@ -2,7 +2,7 @@
 //! so it knows how long the body is.
 
 use super::rows::{FLAG_CODED, FLAG_COMPRESSING, FLAG_ROWS, GROUP, HEADER, MAX_ROWS};
-use super::values::{Encoder, LONGEST};
+use super::values::{Encoder, LONGEST, MAX_DICTIONARY};
 use crate::block_builder::trailer_layout;
 use esker_table::codec::{Compression, varint};
 use esker_table::key::common_len;
@@ -13,7 +13,7 @@ use esker_table::{Trailer, WriteOptions};
 const MAX_KEY_BYTES: usize = 32 << 10;
 
 /// The dictionary takes the first values of a block until it has `.0` bytes, and has at most `.1`.
-const DICTIONARY: (usize, usize) = (192, 1024);
+const DICTIONARY: (usize, usize) = (192, MAX_DICTIONARY);
 
 /// A block is at least this many times as long as its dictionary, unless another limit closes it.
 const STRETCH: usize = 8;

@@ -1,5 +1,6 @@
 //! The format `dict`: data blocks of rows, whose values are compressed one by one.
 
+mod alphabet;
 mod builder;
 mod codec;
 mod layout_choice;

@@ -148,7 +148,7 @@ impl<'a> Rows<'a> {
             && (shift == 0 || shift == 8)
             && flags & !(FLAG_CODED | FLAG_COMPRESSING) == FLAG_ROWS
             && header[3] | header[7] == 0
-            && dictionary.len() <= super::values::LONGEST
+            && dictionary.len() <= super::values::MAX_DICTIONARY
             && dictionary.end <= body.len();
         let (base, is_coded) = (u64::from_le_bytes(*header[8..].first_chunk()?), flags & FLAG_CODED != 0);
         valid.then_some(Rows { body, count, is_coded, base, shift, width, trailers_at, keys_at, dictionary })

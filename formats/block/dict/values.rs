@@ -4,19 +4,30 @@
 //!   a value    saved varint │ step │ step │ ... │ literals        empty for an empty value
 //!   a step     token u24 │ more literals varint * │ more match varint * │ literals       * if the token's field is all ones
 //!   a token    bits 0..5 literals, bits 5..11 match length − 4, bits 11..24 address
+//!   an address bits 0..10 offset in the dictionary, bits 10..12 alphabet of the literals; or a distance
 //! ```
 //!
 //! `saved` is the length of the value minus the length of what follows `saved`. Each step saves at least one
 //! byte, so the steps end when the rest of the input is as long as the rest of the value. A value that did
 //! not shrink has no steps, and is used in place.
 
+use super::alphabet::{Alphabet, Digits};
 use esker_table::codec::varint;
 use esker_table::cursor::DecodeBuffer;
 use std::ops::Range;
 
-/// The longest value and the longest dictionary. An address below this is an offset in the dictionary. A
-/// greater one is `LONGEST - 1` plus a distance back in the value.
+/// The longest value. An address below this has an offset in the dictionary. A greater one is `LONGEST - 1`
+/// plus a distance back in the value.
 pub(crate) const LONGEST: usize = 4096;
+
+/// The longest dictionary.
+pub(crate) const MAX_DICTIONARY: usize = 1024;
+
+/// The offset of a step that has packed literals, and no match. No match would fit there.
+const NO_MATCH: usize = MAX_DICTIONARY - 1;
+
+/// Fewer literals would not pay for a step of their own.
+const MIN_PACKED_ALONE: usize = 2 * (TOKEN + 1);
 
 /// Usual literals and matches are copied as this many bytes, which needs no call and no branch.
 const LITERALS: usize = 32;
@@ -70,13 +81,20 @@ impl Coded {
                 && let (literals, matched, address) = fields(u32::from_le_bytes(*step.first_chunk()?))
                 && literals < MORE_LITERALS
                 && matched <= MATCH
-                && address + matched <= quick_end
+                && address < LONGEST
+                && let offset = address % MAX_DICTIONARY
+                && offset + matched <= quick_end
             {
                 let window = out.get_mut(done..done + SLACK)?;
-                window[..LITERALS].copy_from_slice(&step[TOKEN..]);
-                window[literals..literals + MATCH].copy_from_slice(known.get(address..address + MATCH)?);
-                (input, done) = (&input[TOKEN + literals..], done + literals + matched);
-                saved = saved.checked_sub(matched - TOKEN)?;
+                let read = if let Some(alphabet) = Alphabet::numbered(address / MAX_DICTIONARY) {
+                    TOKEN + alphabet.unpack(&step[TOKEN..], window, literals)?
+                } else {
+                    window[..LITERALS].copy_from_slice(&step[TOKEN..]);
+                    TOKEN + literals
+                };
+                window[literals..literals + MATCH].copy_from_slice(known.get(offset..offset + MATCH)?);
+                (input, done) = (&input[read..], done + literals + matched);
+                saved = saved.checked_sub(literals + matched - read)?;
             } else {
                 let (read, written) = any_step(input, known.get(..known_len)?, out, done)?;
                 (input, done) = (&input[read..], done + written);
@@ -117,15 +135,24 @@ fn any_step(input: &[u8], dictionary: &[u8], out: &mut [u8], done: usize) -> Opt
     if matched == MORE_MATCH + SHORTEST {
         matched += number(input, &mut at)?;
     }
+    if let Some(alphabet) = Alphabet::numbered(address / MAX_DICTIONARY) {
+        at += alphabet.unpack(&input[at..], out.get_mut(done..)?, literals)?;
+        if address % MAX_DICTIONARY == NO_MATCH {
+            return Some((at, literals));
+        }
+    } else {
+        copy_literals(&input[at..], out.get_mut(done..)?, literals)?;
+        at += literals;
+    }
     let out = out.get_mut(..done + literals + matched + SLACK)?;
-    copy_literals(&input[at..], &mut out[done..], literals)?;
     match address.checked_sub(LONGEST) {
         None => {
-            out[done + literals..][..matched].copy_from_slice(dictionary.get(address..address + matched)?)
+            let known = dictionary.get(address % MAX_DICTIONARY..)?.get(..matched)?;
+            out[done + literals..][..matched].copy_from_slice(known);
         }
         Some(back) => repeat(out, done + literals, back + 1, matched)?,
     }
-    Some((at + literals, literals + matched))
+    Some((at, literals + matched))
 }
 
 /// Reads a varint of at most three bytes at `at`, and moves `at` past it.
@@ -184,6 +211,9 @@ const SLOTS: usize = 4096;
 
 /// The bytes that are hashed to find a match. Four would mostly find the quotes and colons of another field.
 const HASHED: usize = 5;
+
+/// Up to this many digits after a match are packed without a search for matches in them. A long hash fits.
+const SKIPPED_DIGITS: usize = 128;
 
 /// Bytes in an array that is long enough for any position in a dictionary and a value, so that no access
 /// needs a check.
@@ -255,7 +285,7 @@ impl Encoder {
         (self.known, self.borrowed) = (0, 0);
     }
 
-    /// Appends bytes to the dictionary, which must stay within [`LONGEST`].
+    /// Appends bytes to the dictionary, which must stay within [`MAX_DICTIONARY`].
     pub(crate) fn learn(&mut self, bytes: &[u8]) {
         let from = self.known;
         self.known += bytes.len();
@@ -281,6 +311,7 @@ impl Encoder {
         let end = LONGEST + value.len();
         self.text.0[LONGEST..end].copy_from_slice(value);
         let (mut at, mut done, mut steps) = (LONGEST, LONGEST, 0);
+        let mut digits = Digits::default();
         while at + HASHED <= end {
             let here = self.text.word(at);
             let slot = &mut self.slots[slot(here)];
@@ -288,8 +319,13 @@ impl Encoder {
             let is_known = from < LONGEST;
             *slot = std::hint::select_unpredictable(is_known, from, at) as u16;
             if (hashed(self.text.word(from) ^ here) != 0) | (from >= at) {
-                // The longer nothing matches, the more bytes are skipped.
-                at += 1 + (at - done) / 16;
+                if at == done {
+                    digits = Alphabet::digits_of(&self.text.0[at..end.min(at + SKIPPED_DIGITS)]);
+                    at += digits.len.max(1);
+                } else {
+                    // The longer nothing matches, the more bytes are skipped.
+                    at += 1 + (at - done) / 16;
+                }
                 continue;
             }
             let (first, most) =
@@ -308,30 +344,57 @@ impl Encoder {
             }
             let address = if is_known { from - back } else { LONGEST - 1 + (at - from) };
             self.borrowed += if is_known { matched } else { 0 };
-            steps += put_step(&mut self.steps.0[steps..], self.text.from(done), literals, matched, address);
+            let text = self.text.from(done);
+            let alphabet = digits.alphabet_for(literals).filter(|_| is_known);
+            steps += Step { literals, alphabet, matched, address }.put(text, &mut self.steps.0[steps..]);
             done += literals + matched;
-            at = done;
+            (at, digits) = (done, Digits::default());
+        }
+        let rest = &value[done - LONGEST..];
+        if rest.len() >= MIN_PACKED_ALONE
+            && let alphabet @ Some(_) = Alphabet::digits_of(rest).alphabet_for(rest.len())
+        {
+            let step = Step { literals: rest.len(), alphabet, matched: SHORTEST, address: NO_MATCH };
+            steps += step.put(rest, &mut self.steps.0[steps..]);
+            done = end;
         }
         (done - LONGEST, steps)
     }
 }
 
-/// Writes a step whose literals begin `text`. Returns its length.
-#[inline(always)]
-fn put_step(out: &mut [u8], text: &[u8], literals: usize, matched: usize, address: usize) -> usize {
-    let fields = [(literals, MORE_LITERALS), (matched - SHORTEST, MORE_MATCH)];
-    let token = literals.min(MORE_LITERALS) | (matched - SHORTEST).min(MORE_MATCH) << 5 | address << 11;
-    out[..4].copy_from_slice(&(token as u32).to_le_bytes());
-    let mut at = TOKEN;
-    for (field, most) in fields {
-        if let Some(more) = field.checked_sub(most) {
-            // A varint of one or two bytes.
-            out[at..at + 2].copy_from_slice(&[more as u8 | u8::from(more >= 0x80) << 7, (more >> 7) as u8]);
-            at += 1 + usize::from(more >= 0x80);
+/// A step on its way into a value.
+struct Step {
+    literals: usize,
+    /// Only if the address is an offset in the dictionary.
+    alphabet: Option<&'static Alphabet>,
+    matched: usize,
+    address: usize,
+}
+
+impl Step {
+    /// Writes the step, whose literals begin `text`. Returns its length.
+    #[inline(always)]
+    fn put(self, text: &[u8], out: &mut [u8]) -> usize {
+        let Step { literals, alphabet, matched, address } = self;
+        let address = address + alphabet.map_or(0, |alphabet| alphabet.number * MAX_DICTIONARY);
+        let fields = [(literals, MORE_LITERALS), (matched - SHORTEST, MORE_MATCH)];
+        let token = literals.min(MORE_LITERALS) | (matched - SHORTEST).min(MORE_MATCH) << 5 | address << 11;
+        out[..4].copy_from_slice(&(token as u32).to_le_bytes());
+        let mut at = TOKEN;
+        for (field, most) in fields {
+            if let Some(more) = field.checked_sub(most) {
+                // A varint of one or two bytes.
+                out[at..at + 2]
+                    .copy_from_slice(&[more as u8 | u8::from(more >= 0x80) << 7, (more >> 7) as u8]);
+                at += 1 + usize::from(more >= 0x80);
+            }
         }
+        if let Some(alphabet) = alphabet {
+            return at + alphabet.pack(&text[..literals], &mut out[at..]);
+        }
+        copy_literals(text, &mut out[at..], literals);
+        at + literals
     }
-    copy_literals(text, &mut out[at..], literals);
-    at + literals
 }
 
 #[cfg(test)]
@@ -339,20 +402,26 @@ mod tests {
     use super::*;
     use esker_table::random::Random;
 
-    /// A value of noise, of parts of `dictionary`, and of repetitions at many distances.
+    const ALPHABETS: [&[u8; 16]; 3] = [b",-./0123456789:;", b"0123456789abcdef", b"0123456789ABCDEF"];
+
+    /// A value of noise, of digits, of parts of `dictionary`, and of repetitions at many distances.
     fn mixture(random: &mut Random, dictionary: &[u8]) -> Vec<u8> {
         let longest = [20, 300, LONGEST + 1][random.index(3)];
         let (len, mut value) = (random.index(longest), Vec::new());
         while value.len() < len {
             let (longest, farthest) = ([8, 40, 300][random.index(3)], [9, 40, LONGEST][random.index(3)]);
             let n = 1 + random.index(longest);
-            match random.index(3) {
+            match random.index(4) {
                 0 if !dictionary.is_empty() => {
                     value.extend(dictionary.iter().skip(random.index(dictionary.len())).take(n))
                 }
                 1 if !value.is_empty() => {
                     let distance = 1 + random.index(value.len().min(farthest));
                     (0..n).for_each(|_| value.push(value[value.len() - distance]));
+                }
+                2 => {
+                    let alphabet = ALPHABETS[random.index(ALPHABETS.len())];
+                    value.extend((0..n).map(|_| alphabet[random.index(alphabet.len())]));
                 }
                 _ => value.extend((0..n).map(|_| random.index(256) as u8)),
             }
@@ -369,11 +438,33 @@ mod tests {
     }
 
     #[test]
+    fn digits_take_half_their_bytes() {
+        let (mut random, mut encoder) = (Random::new(2), Encoder::new());
+        encoder.learn(b"{'field':'','other':''}");
+        for (alphabet, len) in
+            ALPHABETS.into_iter().flat_map(|alphabet| (8..80).map(move |len| (alphabet, len)))
+        {
+            let digits = Vec::from_iter((0..len).map(|_| alphabet[random.index(alphabet.len())]));
+            // The overhead is `saved`, one varint, the tokens and the last literals.
+            let field = [b"{'field':'", &digits[..], b"','other':'", &digits[..1], b"'}"].concat();
+            for (value, overhead) in [(&digits, 5), (&field, 11)] {
+                let mut body = encoder.dictionary().to_vec();
+                encoder.encode(value, &mut body);
+                let known = encoder.dictionary().len();
+                assert!(decode(&body, known).unwrap() == *value);
+                assert!(body.len() - known <= overhead + usize::div_ceil(len, 2), "{}", value.escape_ascii());
+            }
+        }
+    }
+
+    #[test]
     fn values_come_back_and_damage_is_no_panic() {
         let (mut random, mut encoder, mut sizes, mut refused) = (Random::new(1), Encoder::new(), (0, 0), 0);
         for _ in 0..2000 {
             encoder.clear();
-            encoder.learn(&mixture(&mut random, &[]));
+            let mut dictionary = mixture(&mut random, &[]);
+            dictionary.truncate(MAX_DICTIONARY);
+            encoder.learn(&dictionary);
             let (value, mut body) =
                 (mixture(&mut random, encoder.dictionary()), encoder.dictionary().to_vec());
             let known = body.len();

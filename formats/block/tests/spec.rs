@@ -165,10 +165,20 @@ fn coded(mut stored: &[u8], dictionary: &[u8]) -> Vec<u8> {
             |field, most| if field == most { field + varint(&mut stored) as usize } else { field };
         let (literals, matched, address) =
             (field(token & 31, 31), field(token >> 5 & 63, 63) + 4, token >> 11);
-        value.extend_from_slice(column(&mut stored, literals));
+        let alphabets = [b",-./0123456789:;", b"0123456789abcdef", b"0123456789ABCDEF"];
+        if (1024..4096).contains(&address) {
+            let halves =
+                column(&mut stored, literals.div_ceil(2)).iter().flat_map(|byte| [byte & 15, byte >> 4]);
+            value.extend(halves.take(literals).map(|half| alphabets[address / 1024 - 1][usize::from(half)]));
+            if address % 1024 == 1023 {
+                continue;
+            }
+        } else {
+            value.extend_from_slice(column(&mut stored, literals));
+        }
         for i in 0..matched {
             value.push(if address < 4096 {
-                dictionary[address + i]
+                dictionary[address % 1024 + i]
             } else {
                 value[value.len() - (address - 4095)]
             });
@@ -381,6 +391,10 @@ fn a_reader_written_from_the_specification_finds_rows() {
         match i / 1000 {
             _ if i.is_multiple_of(997) => noise(i, 513).collect(),
             0 => noise(i, i % 9).collect(),
+            4 => {
+                let number = filter_hash(&i.to_le_bytes()) >> (i % 60);
+                format!("{{'time':{number},'hash':'{number:x}','id':{number:X}").into_bytes()
+            }
             1 | 3 => {
                 fields.iter().zip(1..).flat_map(|(name, n)| name.bytes().chain(noise(i * n, i % 6))).collect()
             }
@@ -389,7 +403,7 @@ fn a_reader_written_from_the_specification_finds_rows() {
                 .collect(),
         }
     };
-    let entries: Vec<Entry> = (0..4000u64)
+    let entries: Vec<Entry> = (0..5000u64)
         .map(|i| (i.to_be_bytes().to_vec(), Trailer::new(i * i, Kind::Put).0, value(i)))
         .collect();
     let file =
