@@ -5,11 +5,13 @@
 
 use crate::block::Block;
 use crate::filter::{Filter, LoadedFilter};
+use crate::handle::Handle;
 use crate::index::handle_at;
 use esker_table::codec::compression::TAG_NONE;
 use esker_table::layout::sections::Section;
-use esker_table::layout::stored;
+use esker_table::layout::stored::{self, Flags};
 use esker_table::{BlockSource, Reservation, Result, Slice, TableError};
+use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -32,10 +34,8 @@ pub(crate) struct Parts<'a> {
 impl Parts<'_> {
     /// The memory that they take when they are pinned.
     pub(crate) fn bytes(&self) -> usize {
-        let of_index = self.partitions.map_or(0, |(section, root)| {
-            let len = usize::try_from(section.len).unwrap_or(usize::MAX);
-            len.saturating_add(root.len() * size_of::<Slice>())
-        });
+        let of_index =
+            self.partitions.map_or(0, |(section, _)| usize::try_from(section.len).unwrap_or(usize::MAX));
         of_index.saturating_add(self.filter.map_or(0, |filter| filter.bytes()))
     }
 }
@@ -43,9 +43,20 @@ impl Parts<'_> {
 /// See the head of this file.
 pub(crate) struct Pinned {
     pub(crate) filter: Option<LoadedFilter>,
-    /// The bodies of the partitions, in the order of the root.
-    pub(crate) partitions: Vec<Slice>,
+    /// The section of the partitions, and its offset.
+    partitions: Slice,
+    partitions_at: u64,
     _memory: Reservation,
+}
+
+impl Pinned {
+    /// The section of the partitions, and where the body of one is in it. `handle` must be from the root.
+    #[inline]
+    pub(crate) fn partition(&self, handle: Handle) -> Option<(&Slice, Range<usize>)> {
+        let start = usize::try_from(handle.offset.checked_sub(self.partitions_at)?).ok()?;
+        let stored = self.partitions.get(start..)?.get(..handle.len as usize)?;
+        Some((&self.partitions, start..start + stored::plain_len(stored.len(), handle.is_in_pieces)?))
+    }
 }
 
 /// Counts the reads of a table until it is pinned, or will not be.
@@ -92,29 +103,28 @@ impl Pin {
 fn load(source: &BlockSource, parts: &Parts<'_>) -> Result<Option<Pinned>> {
     let Some(memory) = source.reserve(parts.bytes()) else { return Ok(None) };
     let filter = parts.filter.map(|filter| filter.load(source)).transpose()?;
-    let partitions = match &parts.partitions {
-        Some((section, root)) => load_partitions(source, section, root)?,
-        None => Vec::new(),
+    let (partitions, partitions_at) = match &parts.partitions {
+        Some((section, root)) => (load_partitions(source, section, root)?, section.offset),
+        None => (Slice::new(), 0),
     };
-    Ok(Some(Pinned { filter, partitions, _memory: memory }))
+    Ok(Some(Pinned { filter, partitions, partitions_at, _memory: memory }))
 }
 
-/// Reads all partitions at once. Their bodies share that copy.
-fn load_partitions(source: &BlockSource, section: &Section, root: &Block<'_>) -> Result<Vec<Slice>> {
+/// Reads the section of the partitions, and verifies each that the root lists.
+fn load_partitions(source: &BlockSource, section: &Section, root: &Block<'_>) -> Result<Slice> {
     let all = source.read(section.offset, section.len as usize)?;
-    let mut bodies = Vec::with_capacity(root.len());
     for i in 0..root.len() {
         let handle = handle_at(root, i, section.offset)?;
         if handle.offset < section.offset || handle.end() > section.end() {
             return Err(TableError::corruption(handle.offset, "an index partition lies outside its section"));
         }
-        let start = (handle.offset - section.offset) as usize;
-        let partition = all.slice(start..start + handle.len as usize);
-        stored::check(&partition, handle.offset)?;
-        if stored::tag(&partition) != Some(TAG_NONE) {
-            return Err(TableError::corruption(handle.offset, "an index partition is compressed"));
+        let partition = &all[(handle.offset - section.offset) as usize..][..handle.len as usize];
+        stored::check(partition, handle.offset)?;
+        let is_as_listed =
+            |flags: Flags| flags.tag() == TAG_NONE && flags.is_in_pieces() == handle.is_in_pieces;
+        if !Flags::of(partition).is_some_and(is_as_listed) {
+            return Err(TableError::corruption(handle.offset, "an index partition has wrong flags"));
         }
-        bodies.push(stored::body(partition, handle.offset)?);
     }
-    Ok(bodies)
+    Ok(all)
 }

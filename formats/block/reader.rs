@@ -17,7 +17,9 @@ use esker_table::layout::sections::{Section, Sections};
 use esker_table::layout::stored::FRAME;
 use esker_table::layout::tail::{Expected, Tail};
 use esker_table::layout::tombstones::Loaded;
+use esker_table::slice::prefetch;
 use esker_table::{Advice, BlockSource, Properties, ReadOptions, Result, Slice, TableError, Trailer, Verify};
+use std::ops::Range;
 
 /// A lower bound for the length of a stored block.
 const MIN_BLOCK: u64 = FRAME as u64;
@@ -132,14 +134,14 @@ impl BlockTable {
         self.pin.get()
     }
 
-    /// The body of a partition, if it is pinned and `options` allow its use.
+    /// Where the body of a partition is, if it is pinned and `options` allow its use.
     #[inline]
-    fn pinned_partition(&self, number: usize, options: &ReadOptions) -> Option<&Slice> {
+    fn pinned_partition(&self, handle: Handle, options: &ReadOptions) -> Option<(&Slice, Range<usize>)> {
         if options.verify == Verify::Always {
             return None;
         }
         let pinned = if options.fill_cache { self.count_read() } else { self.pin.get() };
-        pinned?.partitions.get(number)
+        pinned?.partition(handle)
     }
 
     /// See [`esker_table::TableReader::may_contain`].
@@ -159,8 +161,8 @@ impl BlockTable {
             Some(root) if self.levels == 1 => Ok((root.body.clone(), root.at)),
             Some(root) => {
                 let handle = handle_at(&root.block()?, number, root.at)?;
-                match self.pinned_partition(number, options) {
-                    Some(body) => Ok((body.clone(), handle.offset)),
+                match self.pinned_partition(handle, options) {
+                    Some((all, body)) => Ok((all.slice(body), handle.offset)),
                     None => Ok((self.loader.partition(handle, options)?, handle.offset)),
                 }
             }
@@ -188,7 +190,9 @@ impl BlockTable {
             let i = partition.ok(partition.floor(user_key, trailer))?;
             handle_at(&partition, i, handle.offset).map(Some)
         };
-        if let Some(body) = self.pinned_partition(i, options) {
+        if let Some((all, body)) = self.pinned_partition(handle, options) {
+            let body = &all[body];
+            prefetch(body);
             return search(body);
         }
         match self.loader.in_pieces(handle)? {

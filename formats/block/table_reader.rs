@@ -1,6 +1,5 @@
 //! [`CodecTable`]: an open table with its codec. Lookups and cursors are compiled for each codec.
 
-use crate::block::prefetch_front;
 use crate::body::{Compressed, Whole};
 use crate::codec::{BlockCodec, Lookup};
 use crate::cursor::BlockCursor;
@@ -54,10 +53,7 @@ impl<C: BlockCodec> CodecTable<C> {
             return Pieces::with(payload, at, |body| C::get(body, key));
         }
         match loader.load(handle, options, Access::Single)? {
-            CachedBlock::Decoded(bytes) => {
-                prefetch_front(&bytes);
-                C::get(Whole { bytes, at }, key)
-            }
+            CachedBlock::Decoded(bytes) => C::get(Whole { bytes, at }, key),
             CachedBlock::Compressed(stored) => {
                 C::get(Compressed { decoding: stored::decoding(&stored, at)?, at }, key)
             }

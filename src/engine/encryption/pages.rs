@@ -161,7 +161,8 @@ impl ByteSource for Pages {
                 bytes.extend_from_slice(&wanted[..wanted.len().min(len - bytes.len())]);
             }
         }
-        Ok(bytes.into())
+        // The copy lies next to its reference count, which saves each hit of the cache a wait for memory.
+        Slice::try_copy_from(&bytes)
     }
 
     fn is_mapped(&self) -> bool {

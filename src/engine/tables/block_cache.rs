@@ -14,6 +14,7 @@ use crate::fork::Origin;
 use crate::fs::no_wait;
 use crate::metrics::{Metrics, add};
 use crate::sync::std_lock;
+use esker_table::slice::prefetch;
 use esker_table::{BlockCache, CachedBlock, Found, LookupKey, ReadOptions, Reservation, Slice, Verify};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
@@ -27,11 +28,28 @@ type BlockId = (u64, u64, u64);
 /// The memory of a cache entry besides the block's bytes.
 const OVERHEAD: u64 = 128;
 
+/// Most readers of a block begin with this many bytes at its front.
+const FRONT: usize = 1024;
+
+/// A block in the cache.
+struct Held(CachedBlock);
+
+impl Clone for Held {
+    /// A hit clones the block, and waits for the memory of its reference count. The front loads meanwhile.
+    #[inline]
+    fn clone(&self) -> Held {
+        if let Some(front) = self.0.bytes().first_chunk::<FRONT>() {
+            prefetch(front);
+        }
+        Held(self.0.clone())
+    }
+}
+
 #[derive(Clone)]
 struct ByBytes;
 
-impl Weighter<BlockId, CachedBlock> for ByBytes {
-    fn weight(&self, _: &BlockId, block: &CachedBlock) -> u64 {
+impl Weighter<BlockId, Held> for ByBytes {
+    fn weight(&self, _: &BlockId, Held(block): &Held) -> u64 {
         block.bytes().len() as u64 + OVERHEAD
     }
 }
@@ -59,7 +77,7 @@ const RESERVABLE_OF: u64 = 8;
 
 /// What the stores of a pool share.
 struct Shared {
-    blocks: Cache<BlockId, CachedBlock, ByBytes, Mix>,
+    blocks: Cache<BlockId, Held, ByBytes, Mix>,
     /// Remembers recently offered blocks that are also in the page cache. Such a block is admitted on its
     /// second offer.
     seen: AdmissionFilter,
@@ -279,7 +297,7 @@ impl BlockCache for CachedBlocks {
     }
 
     fn get_block(&self, table: u64, offset: u64) -> Option<CachedBlock> {
-        let found = self.shared.blocks.get(&(self.store, table, offset));
+        let found = self.shared.blocks.get(&(self.store, table, offset)).map(|Held(block)| block);
         let read = self.metrics.read.mine();
         add(if found.is_some() { &read.cache_hits } else { &read.cache_misses }, 1);
         found
@@ -290,7 +308,7 @@ impl BlockCache for CachedBlocks {
     }
 
     fn insert_block(&self, table: u64, offset: u64, block: CachedBlock) {
-        self.shared.blocks.insert((self.store, table, offset), block);
+        self.shared.blocks.insert((self.store, table, offset), Held(block));
     }
 
     fn wants(&self) -> bool {
