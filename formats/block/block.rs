@@ -36,7 +36,6 @@
 //! but never a panic.
 
 use esker_table::key::head;
-use esker_table::slice::prefetch;
 use esker_table::{Result, Run, TableError, Trailer};
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -567,16 +566,6 @@ impl<'a> Block<'a> {
             return bad("bytes follow it that no entry owns", last);
         }
         Ok(())
-    }
-}
-
-/// Starts to load what a search reads of a usual body: everything before its values.
-#[inline]
-pub(crate) fn prefetch_front(body: &[u8]) {
-    // A fixed length needs no loop.
-    match body.first_chunk::<1024>() {
-        Some(front) => prefetch(front),
-        None => prefetch(body),
     }
 }
 

@@ -1,6 +1,6 @@
 //! [`BlockCursor`]: ordered iteration, a run at a time.
 
-use crate::block::{malformed_entry, malformed_header, prefetch_front};
+use crate::block::{malformed_entry, malformed_header};
 use crate::codec::{BlockCodec, Wanted};
 use crate::handle::Handle;
 use crate::index_walk::IndexWalk;
@@ -197,9 +197,9 @@ impl<C: BlockCodec, T: AsRef<BlockTable> + Send + Sync> TableCursor for BlockCur
             self.walk.seek(self.table.as_ref(), user_key, trailer, &self.options).unwrap_or(None);
         if let Some(handle) = self.announced
             && self.options.verify != Verify::Always
-            && self.load_unless_current(handle, Direction::Forwards).is_ok()
         {
-            prefetch_front(&self.body);
+            // A hit of the cache starts to load the front of the block.
+            let _ = self.load_unless_current(handle, Direction::Forwards);
         }
     }
 

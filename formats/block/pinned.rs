@@ -55,7 +55,7 @@ impl Pinned {
     pub(crate) fn partition(&self, handle: Handle) -> Option<(&Slice, Range<usize>)> {
         let start = usize::try_from(handle.offset.checked_sub(self.partitions_at)?).ok()?;
         let stored = self.partitions.get(start..)?.get(..handle.len as usize)?;
-        Some((&self.partitions, start..start + stored::plain_len(stored.len(), handle.is_in_pieces)?))
+        Some((&self.partitions, start..start + stored::body_len(stored.len(), handle.is_in_pieces)?))
     }
 }
 

@@ -17,7 +17,7 @@ use esker_table::layout::sections::{Section, Sections};
 use esker_table::layout::stored::FRAME;
 use esker_table::layout::tail::{Expected, Tail};
 use esker_table::layout::tombstones::Loaded;
-use esker_table::slice::prefetch;
+use esker_table::slice::prefetch_front;
 use esker_table::{Advice, BlockSource, Properties, ReadOptions, Result, Slice, TableError, Trailer, Verify};
 use std::ops::Range;
 
@@ -192,7 +192,7 @@ impl BlockTable {
         };
         if let Some((all, body)) = self.pinned_partition(handle, options) {
             let body = &all[body];
-            prefetch(body);
+            prefetch_front(body);
             return search(body);
         }
         match self.loader.in_pieces(handle)? {

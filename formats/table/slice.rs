@@ -200,6 +200,16 @@ pub fn prefetch(bytes: &[u8]) {
     let _ = bytes;
 }
 
+/// [Prefetches](prefetch) the first KiB of `bytes`, which has all that a search reads of a usual block.
+#[inline]
+pub fn prefetch_front(bytes: &[u8]) {
+    // A fixed length needs no loop.
+    match bytes.first_chunk::<1024>() {
+        Some(front) => prefetch(front),
+        None => prefetch(bytes),
+    }
+}
+
 /// Makes slices by copying. Many short ones share an allocation, which stays until the last of them is
 /// dropped.
 ///

@@ -4,7 +4,7 @@
 //!   a value    saved varint │ step │ step │ ... │ literals        empty for an empty value
 //!   a step     token u24 │ more literals varint * │ more match varint * │ literals       * if the token's field is all ones
 //!   a token    bits 0..5 literals, bits 5..11 match length − 4, bits 11..24 address
-//!   an address bits 0..10 offset in the dictionary, bits 10..12 alphabet of the literals; or a distance
+//!   an address below 4096: bits 0..10 offset in the dictionary, bits 10..12 alphabet of the literals
 //! ```
 //!
 //! `saved` is the length of the value minus the length of what follows `saved`. Each step saves at least one
@@ -212,8 +212,11 @@ const SLOTS: usize = 4096;
 /// The bytes that are hashed to find a match. Four would mostly find the quotes and colons of another field.
 const HASHED: usize = 5;
 
-/// Up to this many digits after a match are packed without a search for matches in them. A long hash fits.
-const SKIPPED_DIGITS: usize = 128;
+/// The most digits that are packed before a match. A long hash fits.
+const MAX_DIGITS: usize = 128;
+
+/// Digits seldom repeat, so only one in this many is searched for. A match also grows backwards.
+const DIGIT_STRIDE: usize = 4;
 
 /// Bytes in an array that is long enough for any position in a dictionary and a value, so that no access
 /// needs a check.
@@ -320,12 +323,11 @@ impl Encoder {
             *slot = std::hint::select_unpredictable(is_known, from, at) as u16;
             if (hashed(self.text.word(from) ^ here) != 0) | (from >= at) {
                 if at == done {
-                    digits = Alphabet::digits_of(&self.text.0[at..end.min(at + SKIPPED_DIGITS)]);
-                    at += digits.len.max(1);
-                } else {
-                    // The longer nothing matches, the more bytes are skipped.
-                    at += 1 + (at - done) / 16;
+                    digits = Alphabet::digits_of(&self.text.0[at..end.min(at + MAX_DIGITS)]);
                 }
+                // The longer nothing matches, the more bytes are skipped.
+                let digits_ahead = (done + digits.len).saturating_sub(at);
+                at += digits_ahead.min(DIGIT_STRIDE).max(1 + (at - done) / 16);
                 continue;
             }
             let (first, most) =
@@ -454,6 +456,16 @@ mod tests {
                 assert!(decode(&body, known).unwrap() == *value);
                 assert!(body.len() - known <= overhead + usize::div_ceil(len, 2), "{}", value.escape_ascii());
             }
+        }
+    }
+
+    #[test]
+    fn digits_that_repeat_are_matched() {
+        for period in 1..=12 {
+            let (value, mut body) = (b"31415926:58a"[..period].repeat(120 / period), Vec::new());
+            Encoder::new().encode(&value, &mut body);
+            assert!(decode(&body, 0).unwrap() == value);
+            assert!(body.len() <= period + 6, "{} bytes with a period of {period}", body.len());
         }
     }
 

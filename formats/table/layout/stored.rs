@@ -166,7 +166,7 @@ pub fn body(stored: Slice, at: u64) -> Result<Slice> {
 /// The length of the body in an uncompressed stored block of `stored_len` bytes, which begins with it. `None`
 /// if no block has that length.
 #[inline]
-pub fn plain_len(stored_len: usize, is_in_pieces: bool) -> Option<usize> {
+pub fn body_len(stored_len: usize, is_in_pieces: bool) -> Option<usize> {
     let payload_len = stored_len.checked_sub(FRAME)?;
     if is_in_pieces { pieces::body_len(payload_len, 0).ok() } else { Some(payload_len) }
 }

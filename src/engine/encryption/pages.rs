@@ -14,6 +14,9 @@ const STORED_PAGE: usize = PAGE + TAG_LEN;
 /// The most pages that are written or read by one call.
 const PAGES_AT_ONCE: usize = 64;
 
+/// Most data blocks are no longer than this.
+const USUAL_BLOCK: usize = 4 * PAGE;
+
 /// Encrypts the pages of a new file.
 pub(super) struct PageWriter {
     cipher: Cipher,
@@ -161,8 +164,8 @@ impl ByteSource for Pages {
                 bytes.extend_from_slice(&wanted[..wanted.len().min(len - bytes.len())]);
             }
         }
-        // The copy lies next to its reference count, which saves each hit of the cache a wait for memory.
-        Slice::try_copy_from(&bytes)
+        // A copy lies next to its reference count, which saves each hit of the cache a wait for memory.
+        Ok(if len <= USUAL_BLOCK { Slice::copy_from(&bytes) } else { bytes.into() })
     }
 
     fn is_mapped(&self) -> bool {

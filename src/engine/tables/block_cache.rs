@@ -14,7 +14,7 @@ use crate::fork::Origin;
 use crate::fs::no_wait;
 use crate::metrics::{Metrics, add};
 use crate::sync::std_lock;
-use esker_table::slice::prefetch;
+use esker_table::slice::prefetch_front;
 use esker_table::{BlockCache, CachedBlock, Found, LookupKey, ReadOptions, Reservation, Slice, Verify};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
@@ -28,9 +28,6 @@ type BlockId = (u64, u64, u64);
 /// The memory of a cache entry besides the block's bytes.
 const OVERHEAD: u64 = 128;
 
-/// Most readers of a block begin with this many bytes at its front.
-const FRONT: usize = 1024;
-
 /// A block in the cache.
 struct Held(CachedBlock);
 
@@ -38,9 +35,7 @@ impl Clone for Held {
     /// A hit clones the block, and waits for the memory of its reference count. The front loads meanwhile.
     #[inline]
     fn clone(&self) -> Held {
-        if let Some(front) = self.0.bytes().first_chunk::<FRONT>() {
-            prefetch(front);
-        }
+        prefetch_front(self.0.bytes());
         Held(self.0.clone())
     }
 }
