@@ -27,6 +27,8 @@ pub(crate) enum Action {
     Large(Large),
     /// Seek, overwrite and delete at once, as other stores do, and print tables of medians.
     Mixed(crate::mixed::Mixed),
+    /// Load the pairs of files into Esker and RocksDB, compact them, and print the sizes of the tables.
+    Sizes(crate::sizes::Sizes),
     /// Print the tables of earlier measurements, also of an interrupted campaign.
     Table(Table),
     /// Draw plots of earlier measurements.

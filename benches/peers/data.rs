@@ -214,34 +214,43 @@ struct Lines(Vec<Pair>);
 /// The hex digits before a key, which count the repetitions of the file.
 const REPETITION: usize = 10;
 
-type Pair = (Box<[u8]>, Box<[u8]>);
+pub(crate) type Pair = (Box<[u8]>, Box<[u8]>);
 
-impl Lines {
-    /// Reads lines of a key, a tab and a value. Empty lines are skipped. Of equal keys the first counts.
-    fn read(path: Option<&Path>) -> Result<Lines> {
-        let path = path.ok_or("`--data file` needs `--file FILE`")?;
-        let name = path.display();
-        let bytes = std::fs::read(path).map_err(|error| format!("{name}: {error}"))?;
-        let mut pairs: Vec<Pair> = Vec::new();
-        for (line, number) in bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end).zip(1..) {
-            match line.iter().position(|byte| *byte == b'\t') {
-                Some(tab) => pairs.push((line[..tab].into(), line[tab + 1..].into())),
-                None if line.is_empty() => {}
-                None => {
-                    return Err(
-                        format!("{name}, line {number}: a key, a tab and a value are expected").into()
-                    );
-                }
+/// Reads lines of a key, a tab and a value, and sorts them. Empty lines are skipped. Of equal keys the first
+/// counts.
+pub(crate) fn read_pairs(path: &Path) -> Result<Vec<Pair>> {
+    let name = path.display();
+    let bytes = std::fs::read(path).map_err(|error| format!("{name}: {error}"))?;
+    let mut pairs: Vec<Pair> = Vec::new();
+    for (line, number) in bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end).zip(1..) {
+        match line.iter().position(|byte| *byte == b'\t') {
+            Some(tab) => pairs.push((line[..tab].into(), line[tab + 1..].into())),
+            None if line.is_empty() => {}
+            None => {
+                return Err(format!("{name}, line {number}: a key, a tab and a value are expected").into());
             }
         }
-        pairs.sort_by(|a, b| a.0.cmp(&b.0));
-        pairs.dedup_by(|a, b| a.0 == b.0);
-        if pairs.is_empty() { Err(format!("{name} has no pairs").into()) } else { Ok(Lines(pairs)) }
+    }
+    pairs.sort_by(|a, b| a.0.cmp(&b.0));
+    pairs.dedup_by(|a, b| a.0 == b.0);
+    if pairs.is_empty() { Err(format!("{name} has no pairs").into()) } else { Ok(pairs) }
+}
+
+impl Longest {
+    pub(crate) fn of(pairs: &[Pair]) -> Longest {
+        let most = |len: fn(&Pair) -> usize| pairs.iter().map(len).max().unwrap_or(0);
+        Longest { key: most(|pair| pair.0.len()), value: most(|pair| pair.1.len()) }
+    }
+}
+
+impl Lines {
+    fn read(path: Option<&Path>) -> Result<Lines> {
+        read_pairs(path.ok_or("`--data file` needs `--file FILE`")?).map(Lines)
     }
 
     fn longest(&self) -> Longest {
-        let most = |len: fn(&Pair) -> usize| self.0.iter().map(len).max().unwrap_or(0);
-        Longest { key: REPETITION + 1 + most(|pair| pair.0.len()), value: most(|pair| pair.1.len()) + SUM }
+        let Longest { key, value } = Longest::of(&self.0);
+        Longest { key: REPETITION + 1 + key, value: value + SUM }
     }
 
     fn pair(&self, number: u64) -> &Pair {

@@ -26,6 +26,7 @@
 //! | [`large`] | the comparison on a store much larger than memory |
 //! | [`mixed`] | the comparison on stores that are read and written at once |
 //! | [`mod@rerun`] | the child processes of these two |
+//! | [`sizes`] | the comparison of the tables for real data |
 //! | [`header`] | time, settings and versions |
 //! | [`machine`] | the machine |
 //! | [`measured`] | the measurements |
@@ -59,6 +60,7 @@ mod peer;
 mod plot;
 mod rerun;
 mod series;
+mod sizes;
 mod spent;
 mod table;
 mod work;
@@ -162,6 +164,7 @@ fn main() -> ExitCode {
         Action::Run(arguments) => run(&arguments),
         Action::Large(arguments) => large::run(&arguments),
         Action::Mixed(arguments) => mixed::run(&arguments),
+        Action::Sizes(arguments) => sizes::run(&arguments),
         Action::Table(arguments) => table(&arguments),
         Action::Plot(arguments) => plot(&arguments),
         Action::Child(arguments) => child(&arguments),

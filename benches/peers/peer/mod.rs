@@ -50,7 +50,6 @@ pub(crate) type Keys<'a> = &'a mut dyn FnMut(&[u8]);
 
 /// No key and no value of the records has more bytes than this.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(any(test, feature = "bf-tree")), expect(dead_code, reason = "Bf-Tree alone must be told"))]
 pub(crate) struct Longest {
     pub(crate) key: usize,
     pub(crate) value: usize,

@@ -135,7 +135,10 @@ impl Peer for Rocks {
     }
 
     fn compact(&self) -> Result<()> {
-        self.plain()?.compact_range(None::<&[u8]>, None::<&[u8]>);
+        // A table that is only moved down would keep its sequence numbers.
+        let mut options = rocksdb::CompactOptions::default();
+        options.set_bottommost_level_compaction(rocksdb::BottommostLevelCompaction::ForceOptimized);
+        self.plain()?.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
         Ok(())
     }
 
