@@ -5,15 +5,17 @@ use esker::options::ByLevel;
 use esker::stats::Event;
 use esker::tools::{Backups, RepairOptions};
 use esker::{Builder, Db, Error, KeyspaceOptions, ReadOptions, Readable};
-use esker_format_block::BlockFormat;
+use esker_format_block::{BlockCodec, BlockFormat, CodecFormat, NewEntry};
 use esker_table::footer::MAGIC;
 use esker_table::{
-    BlockSource, Capabilities, FormatId, Result, TableFormat, TableReader, TableWriter, WriteOptions,
+    BlockSource, Capabilities, FormatId, Result, Run, Slice, TableFormat, TableReader, TableWriter, Trailer,
+    WriteOptions,
 };
 use std::io::Write;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
-use third_party_format::COLUMNAR;
+use third_party_format::{COLUMNAR, Columnar};
 
 /// Has the layout of `block`, but does not check the last bytes of a file.
 #[derive(Debug)]
@@ -187,4 +189,58 @@ fn gets_and_scans_lose_the_same_keys_of_a_damaged_table() {
     let scanned = db.with(ReadOptions::new().skip_damaged(true)).range(..).map(Result::unwrap).count();
     assert!(scanned < 2_000);
     assert_eq!((0..2_000).filter(|i| db.get(key(*i)).is_ok()).count(), scanned);
+}
+
+/// Stores the key `b` as `dd`.
+struct Garbling(Columnar);
+
+impl BlockCodec for Garbling {
+    const ID: FormatId = FormatId(77_002);
+    const NAME: &'static str = "garbling";
+
+    fn new(options: &WriteOptions) -> Garbling {
+        Garbling(Columnar::new(options))
+    }
+
+    fn add(&mut self, entry: &NewEntry<'_>) -> Result<()> {
+        let mut entry = *entry;
+        if entry.key == b"b" {
+            entry.key = b"dd";
+        }
+        self.0.add(&entry)
+    }
+
+    fn size(&self) -> usize {
+        self.0.size()
+    }
+
+    fn finish(&mut self, body: &mut Vec<u8>) {
+        self.0.finish(body);
+    }
+
+    fn count(body: &[u8]) -> Option<usize> {
+        Columnar::count(body)
+    }
+
+    fn search(body: &[u8], key: &[u8], trailer: Trailer) -> Option<usize> {
+        Columnar::search(body, key, trailer)
+    }
+
+    fn read(body: &Slice, entries: Range<usize>, run: &mut Run) -> Option<()> {
+        Columnar::read(body, entries, run)
+    }
+}
+
+#[test]
+fn a_repair_reports_a_loss_if_it_keeps_as_many_entries_but_other_ones() {
+    let (dir, format) = (tempfile::tempdir().unwrap(), Arc::new(CodecFormat::<Garbling>::new()));
+    let db = Db::builder().table_format(format.clone()).open(dir.path()).unwrap();
+    let own = db.create_keyspace("own", in_format("garbling")).unwrap();
+    for key in ["a", "b", "c", "d", "e"] {
+        own.put(key, "value").unwrap();
+    }
+    db.flush().and(db.close()).unwrap();
+    let report = esker::tools::repair(dir.path(), RepairOptions::new().table_format(format)).unwrap();
+    assert!(matches!(&report.damaged_tables[..], [table] if table.kept >= 5 && !table.is_whole), "{report}");
+    assert!(report.has_losses);
 }

@@ -78,7 +78,10 @@ impl Candidate {
         if format.is_none()
             && let Some(id) = known.as_ref().map(|meta| meta.format).or(Footer::format_of(&tail))
         {
-            let what = format!("it has table format {id}, which repair was not given; add it to the options");
+            let what = format!(
+                "it has table format {id}, which repair was not given; give it to `RepairOptions::table_format`, \
+                 or build the command with `esker_server::main_with`"
+            );
             return Err(Error::Unsupported { path, what });
         }
         let seqno_override = known.as_ref().and_then(|meta| meta.seqno_override);
@@ -140,7 +143,8 @@ impl Candidate {
     }
 
     /// Returns the intact entries of a damaged table in ascending order, including those in blocks that the
-    /// index no longer points to. Appends a description of any damage to `what`.
+    /// index no longer points to, and whether they are known to be all. Appends a description of any damage to
+    /// `what`.
     ///
     /// # Errors
     /// `Io`.
@@ -149,11 +153,12 @@ impl Candidate {
         bounds: Option<&Arc<FileMeta>>,
         scratch: &Scratch,
         what: &mut Vec<String>,
-    ) -> Result<Sorted> {
-        let mut found = scratch.sorter();
+    ) -> Result<(Sorted, bool)> {
+        let (mut found, mut is_misordered) = (scratch.sorter(), false);
         if let Some(reader) = &self.reader {
             let mut entries = TableEntries::new(reader, self.seqno_override, bounds.cloned());
             entries.salvage(&mut |entry| found.push(entry))?;
+            is_misordered = entries.is_misordered;
             for problem in &entries.problems {
                 check_shortage(&self.path, problem)?;
                 what.push(problem.to_string());
@@ -181,12 +186,14 @@ impl Candidate {
             }
             pushed?;
         }
-        found.finish()
+        let found = found.finish()?;
+        let are_all = !is_misordered && self.has_only(found.len());
+        Ok((found, are_all))
     }
 
     /// Whether the MANIFEST shows that `count` entries are all of them. It may not know how many a table of
     /// another engine has. After damage that the format has overlooked, the entries may be other ones.
-    pub(crate) fn has_only(&self, count: u64) -> bool {
+    fn has_only(&self, count: u64) -> bool {
         let Some(meta) = &self.known else { return false };
         let is_overlooked = self.checksum.is_some_and(|found| check_checksum(found, meta.checksum).is_err());
         meta.own && meta.entries == count && !is_overlooked

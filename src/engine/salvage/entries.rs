@@ -73,6 +73,8 @@ pub(crate) struct TableEntries {
     bounds: Option<Arc<FileMeta>>,
     /// The damage that was met.
     pub(crate) problems: Vec<TableError>,
+    /// Whether the reader has returned entries in a wrong order. Then they are not all those that were added.
+    pub(crate) is_misordered: bool,
 }
 
 /// Receives the intact entries of a damaged table.
@@ -96,6 +98,7 @@ impl TableEntries {
             seqno_override,
             bounds,
             problems: Vec::new(),
+            is_misordered: false,
         }
     }
 
@@ -166,6 +169,7 @@ impl TableEntries {
         let entry = entry_at(&self.run, self.taken);
         self.taken += 1;
         if self.last.as_ref().is_some_and(|before| before.order(&entry).is_ge()) {
+            self.is_misordered = true;
             return Err(TableError::corruption(0, "its entries are out of order"));
         }
         if !is_in_tables(entry.trailer) {

@@ -64,7 +64,8 @@ impl Salvaged {
         let candidate = Candidate::examine(env, dir, keys, name, table.number, formats, Some(table.clone()))?;
         let mut damage = Vec::new();
         let tombstones = Fragments::new(tombstones_of(&candidate, &mut damage)?);
-        Ok(Salvaged { entries: candidate.salvaged(Some(table), scratch, &mut damage)?, tombstones })
+        let (entries, _) = candidate.salvaged(Some(table), scratch, &mut damage)?;
+        Ok(Salvaged { entries, tombstones })
     }
 }
 
@@ -117,11 +118,11 @@ impl Rewrite {
             return Ok(());
         }
         let has_tombstones = what.len() == usize::from(!candidate.is_intact());
-        let found = candidate.salvaged(bounds, scratch, &mut what)?;
+        let (found, are_all) = candidate.salvaged(bounds, scratch, &mut what)?;
         what.dedup();
         let (kept, entries) = (found.len(), candidate.entries());
         let path = candidate.path.with_file_name(FileName::Table(candidate.number).to_string());
-        let is_whole = has_tombstones && candidate.has_only(kept);
+        let is_whole = has_tombstones && are_all;
         self.damaged.push(DamagedTable { path, what, kept, entries, is_whole });
         self.streams.push(found.into_stream());
         Ok(())

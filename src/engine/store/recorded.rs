@@ -407,8 +407,9 @@ fn check_hooks(record: &KeyspaceRecord, given: &KeyspaceOptions) -> Result<()> {
 fn check_writable(registry: &FormatRegistry, name: &str, options: &KeyspaceOptions) -> Result<()> {
     if let Some(format) = options.format.iter().find(|format| registry.by_name(format).is_err()) {
         let what = format!(
-            "keyspace `{name}` is written in the table format `{format}`, which this program does not know; give it to \
-             `Builder::table_format`, choose another format for the keyspace, or open the store read-only"
+            "keyspace `{name}` is to be written in the table format `{format}`, which this program does not know; \
+             check its spelling, give it to `Builder::table_format` or `esker_server::main_with`, choose another \
+             format by `Builder::keyspace_options`, or open the store read-only"
         );
         return Err(Error::invalid("format", what));
     }

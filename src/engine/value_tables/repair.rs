@@ -67,10 +67,9 @@ impl ValueRepair {
             return Ok(());
         };
         let mut what = Vec::from_iter(candidate.damage.clone());
-        let salvaged = candidate.salvaged(None, scratch, &mut what)?;
+        let (salvaged, is_whole) = candidate.salvaged(None, scratch, &mut what)?;
         what.dedup();
         let kept = salvaged.len();
-        let is_whole = candidate.has_only(kept);
         self.damaged.push(DamagedTable { path, what, kept, entries: candidate.entries(), is_whole });
         self.salvaged.insert(candidate.number, salvaged);
         Ok(())

@@ -205,7 +205,8 @@ pub(crate) fn inspect_in(
         }?;
         return records.damage.map_or(Ok(()), Err);
     }
-    let what = "this is neither a table of a known format, nor a segment of the log, nor a MANIFEST, nor a CURRENT; check the path";
+    let what = "this is neither a table of a known format, nor a segment of the log, nor a MANIFEST, nor a CURRENT; \
+                check the path, and that the program has the table's format";
     let format = format.ok_or_else(|| Error::Unsupported { path: path.to_owned(), what: what.to_owned() })?;
     inspect_table(path, source, &**format, options, out)
 }
