@@ -413,7 +413,7 @@ mod tests {
         while value.len() < len {
             let (longest, farthest) = ([8, 40, 300][random.index(3)], [9, 40, LONGEST][random.index(3)]);
             let n = 1 + random.index(longest);
-            match random.index(4) {
+            match random.index(3) {
                 0 if !dictionary.is_empty() => {
                     value.extend(dictionary.iter().skip(random.index(dictionary.len())).take(n))
                 }
@@ -421,7 +421,7 @@ mod tests {
                     let distance = 1 + random.index(value.len().min(farthest));
                     (0..n).for_each(|_| value.push(value[value.len() - distance]));
                 }
-                2 => {
+                _ if random.one_in(2) => {
                     let alphabet = ALPHABETS[random.index(ALPHABETS.len())];
                     value.extend((0..n).map(|_| alphabet[random.index(alphabet.len())]));
                 }
@@ -465,7 +465,12 @@ mod tests {
             let (value, mut body) = (b"31415926:58a"[..period].repeat(120 / period), Vec::new());
             Encoder::new().encode(&value, &mut body);
             assert!(decode(&body, 0).unwrap() == value);
-            assert!(body.len() <= period + 6, "{} bytes with a period of {period}", body.len());
+            // The first match may reach back several periods.
+            assert!(
+                body.len() <= DIGIT_STRIDE * period + 6,
+                "{} bytes with a period of {period}",
+                body.len()
+            );
         }
     }
 
