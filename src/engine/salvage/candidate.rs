@@ -143,8 +143,8 @@ impl Candidate {
     }
 
     /// Returns the intact entries of a damaged table in ascending order, including those in blocks that the
-    /// index no longer points to, and whether they are known to be all. Appends a description of any damage to
-    /// `what`.
+    /// index no longer points to, and whether they are known to be all. Appends a description of any damage
+    /// to `what`.
     ///
     /// # Errors
     /// `Io`.
