@@ -20,7 +20,7 @@ pub(super) const REFERENCE: &str = "\n\
     them, even if you remove them from the file. A change applies only to new tables. `esker compact` rewrites the others.\n\n\
     | key | takes | what it is for |\n\
     |---|---|---|\n\
-    | `format` | dict, block or plain | The format of tables. `block` is a little smaller than `dict`, and slower to read. `plain` is not compressed, and fastest from memory. |\n\
+    | `format` | dict, block or plain | The format of tables. `block` is smaller than `dict` for some data, and slower to read. `plain` is not compressed, and fastest from memory. |\n\
     | `compression` | none, lz4, zstd or zstd:1 to zstd:22 | How tables are compressed, except in the format `plain`. |\n\n\
     A list has one choice for each level, from the top. The last choice applies to all lower levels.\n\n\
     ```toml\n\
