@@ -38,7 +38,7 @@ pub(crate) fn measure(
         files::warm(dir)?;
     }
     let records = scale.dataset()?;
-    let before_opening = Spent::now();
+    let before_opening = Spent::now(dir);
     let (store, opened) = open(peer, dir, setup)?;
     // A scan fills the store's cache and touches its pages, as a long run would have done. LMDB refuses an
     // empty key.
@@ -48,7 +48,7 @@ pub(crate) fn measure(
             warm_up(&*store, workload, scale)?;
         }
     }
-    let before = if workload == Workload::Reopen { before_opening } else { Spent::now() };
+    let before = if workload == Workload::Reopen { before_opening } else { Spent::now(dir) };
     let syncs_before = store.syncs();
     let watch = MemoryWatch::start();
     let (done, mut long) = match workload {
@@ -63,7 +63,7 @@ pub(crate) fn measure(
     }
     let settle_s = workload.settles().then(|| settling.elapsed().as_secs_f64());
     let peak = watch.finish();
-    let Spent { cpu, device } = Spent::now().since(before);
+    let Spent { cpu, device } = Spent::now(dir).since(before);
     if let Some(long) = &mut long {
         long.read_idle(&*store, scale)?;
     }

@@ -21,7 +21,7 @@
 //! | [`confinement`] | the memory limit of that process |
 //! | [`files`] | the files of its store |
 //! | [`spent`] | its processor time |
-//! | [`device`] | its reads and writes |
+//! | [`device`] | the reads and writes of its device |
 //! | [`campaign`] | rounds, directories and child processes |
 //! | [`large`] | the comparison on a store much larger than memory |
 //! | [`mixed`] | the comparison on stores that are read and written at once |

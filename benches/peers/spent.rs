@@ -1,7 +1,8 @@
-//! [`Spent`]: the resources that this process has used.
+//! [`Spent`]: the processor time of this process, and the bytes of its device.
 
 use crate::device::DeviceBytes;
 use esker_tools::bench::process;
+use std::path::Path;
 use std::time::Duration;
 
 /// The resources that this process has used, as far as the system reports them.
@@ -12,8 +13,8 @@ pub(crate) struct Spent {
 }
 
 impl Spent {
-    pub(crate) fn now() -> Spent {
-        Spent { cpu: process::cpu(), device: DeviceBytes::now() }
+    pub(crate) fn now(dir: &Path) -> Spent {
+        Spent { cpu: process::cpu(), device: DeviceBytes::of(dir) }
     }
 
     /// The difference from an earlier reading.

@@ -37,7 +37,7 @@ pub(super) fn run(open: Open, dir: &Path, large: &Large) -> Result<Figures> {
     let mut phases = Phases { history, time: Duration::from_secs(large.seconds), figures: Vec::new() };
     let memory = MemoryWatch::start();
     let store = open(dir, large)?;
-    let peak = peak_of_disk(dir, || phases.load(&*store))?;
+    let peak = peak_of_disk(dir, || phases.load(&*store, dir))?;
     let size = disk_bytes(dir);
     phases.note("final size, MiB", size as f64 / MIB);
     phases.note("peak of the disk / final size", peak.max(size) as f64 / size as f64);
@@ -91,9 +91,9 @@ impl Phases {
         self.figures.push((name.to_owned(), figure));
     }
 
-    fn load(&mut self, store: &dyn Subject) -> Result<()> {
+    fn load(&mut self, store: &dyn Subject, dir: &Path) -> Result<()> {
         let writes = self.history.pairs + self.history.changes;
-        let (began, before) = (Instant::now(), Spent::now());
+        let (began, before) = (Instant::now(), Spent::now(dir));
         let (mut batch, mut longest, mut user_bytes) = (Vec::new(), Duration::ZERO, 0);
         for quarter in 1..=4 {
             let (from, to) = (writes * (quarter - 1) / 4, writes * quarter / 4);
@@ -113,7 +113,7 @@ impl Phases {
         self.note("longest wait of a batch, ms", longest.as_secs_f64() * 1e3);
         store.settle()?;
         self.note("load, until background work ends, s", began.elapsed().as_secs_f64());
-        if let Spent { cpu: Some(cpu), device: Some(device) } = Spent::now().since(before) {
+        if let Spent { cpu: Some(cpu), device: Some(device) } = Spent::now(dir).since(before) {
             self.note("processor time of the load, s", cpu.as_secs_f64());
             self.note("bytes written for each of the user's", device.written as f64 / user_bytes as f64);
         }

@@ -1,24 +1,24 @@
 //! The subcommand `mixed`: stores that seek, overwrite and delete at once, as the backend of another store
 //! does.
 //!
-//! Each [pattern](patterns), store and round has a process of its own, with one client thread.
+//! Each [pattern](patterns), store, [pace](Pace) and round has a process of its own, with one client thread.
 
 mod client;
+mod clock;
 mod patterns;
 mod record;
+mod report;
 mod stores;
 mod trial;
 
 use crate::campaign::empty;
-use crate::cells::{median, short};
 use crate::confinement::Confinement;
 use crate::lines::Out;
 use crate::machine::Machine;
 use crate::named::Named as _;
 use crate::peer::{PeerName, Result};
 use crate::rerun::rerun;
-use crate::table::{heading, row};
-use clap::{Args, ValueEnum as _, value_parser};
+use clap::{Args, ValueEnum, value_parser};
 use patterns::Pattern;
 use std::path::PathBuf;
 use trial::Trial;
@@ -28,7 +28,7 @@ pub(crate) struct Mixed {
     /// The directory for the stores. Its contents are overwritten.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// A file for the figures of each second, as lines of JSON.
+    /// A file for the figures of each tenth of a second, as lines of JSON.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Number of rows at the start, with keys of 17 bytes and values of 120.
@@ -41,13 +41,12 @@ pub(crate) struct Mixed {
     /// and usually root. [default: no limit]
     #[arg(long, value_name = "MIB", value_parser = value_parser!(u64).range(1..1 << 30))]
     memory_limit: Option<u64>,
-    /// The time of each pattern in seconds. The second half counts.
-    #[arg(long, value_name = "S", default_value_t = 60, value_parser = value_parser!(u64).range(1..))]
-    seconds: u64,
-    /// Steps a second: one number, or one for each pattern. Latencies then count from when a step was due.
-    /// [default: as many as the store takes]
-    #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(1..))]
-    rate: Vec<u32>,
+    /// The time of each trial in seconds. The second half counts for rates and latencies.
+    #[arg(long, value_name = "S", default_value_t = 60, value_parser = value_parser!(u32).range(1..=86_400))]
+    seconds: u32,
+    /// The paces of the steps. `full` always runs, because the others follow from its rates.
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Pace::value_variants().to_vec())]
+    paces: Vec<Pace>,
     /// Number of rounds. The tables show medians.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
     rounds: u32,
@@ -68,98 +67,112 @@ pub(crate) struct Mixed {
     child: Option<PeerName>,
     #[arg(long, value_enum, hide = true)]
     child_pattern: Option<Pattern>,
+    #[arg(long, hide = true)]
+    child_rate: Option<u32>,
+}
+
+/// How fast the client makes its steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Pace {
+    /// As fast as the store takes them.
+    Full,
+    /// At half of the full rate of the slowest store.
+    Equal,
+    /// At 70 % of the store's own full rate.
+    Busy,
+}
+
+/// The trials of all stores for one pattern, at one pace, in one round.
+struct Group {
+    pattern: Pattern,
+    pace: Pace,
+    trials: Vec<(PeerName, Trial)>,
+}
+
+impl Group {
+    fn trial_of(&self, peer: PeerName) -> Option<&Trial> {
+        self.trials.iter().find(|(of, _)| *of == peer).map(|(_, trial)| trial)
+    }
+
+    /// The number of steps that all stores have done.
+    fn equal_steps(&self) -> u64 {
+        self.trials.iter().map(|(_, trial)| trial.steps()).min().unwrap_or(0)
+    }
+}
+
+impl Pace {
+    /// The steps a second for a store, given the trials at `full` speed.
+    fn rate(self, peer: PeerName, full: &Group) -> Option<u32> {
+        let rate = match self {
+            Pace::Full => return None,
+            Pace::Equal => 0.5 * full.trials.iter().filter_map(|(_, trial)| trial.rate()).reduce(f64::min)?,
+            Pace::Busy => 0.7 * full.trial_of(peer)?.rate()?,
+        };
+        Some((rate as u32).max(1))
+    }
 }
 
 impl Mixed {
-    fn conditions(&self) -> String {
+    fn conditions(&self, pace: Pace) -> String {
         let mut words = format!("{} rows, {} s, budget of {} MiB", self.rows, self.seconds, self.budget);
         if let Some(limit) = self.memory_limit {
             words += &format!(" in {limit} MiB");
         }
-        if !self.rate.is_empty() {
-            words += ", paced";
+        if pace != Pace::Full {
+            words += &format!(", at the pace `{}`", pace.name());
         }
         words
     }
 
-    fn rate_of(&self, pattern: Pattern) -> Option<u32> {
-        let mut rates = self.patterns.iter().zip(self.rate.iter().cycle());
-        rates.find(|(of, _)| **of == pattern).map(|(_, &rate)| rate)
+    /// Runs one pattern on all stores, at all paces.
+    fn run_pattern(&self, pattern: Pattern, round: u32, out: &mut Out) -> Result<Vec<Group>> {
+        let mut groups: Vec<Group> = Vec::new();
+        for &pace in
+            Pace::value_variants().iter().filter(|&pace| *pace == Pace::Full || self.paces.contains(pace))
+        {
+            let mut trials = Vec::new();
+            for &peer in self.peers.iter().cycle().skip(round as usize).take(self.peers.len()) {
+                eprintln!("round {}: {} on {}, {}", round + 1, pattern.name(), peer.name(), pace.name());
+                let mut arguments = vec![format!("--child-pattern={}", pattern.name())];
+                let rate = groups.first().and_then(|full| pace.rate(peer, full));
+                arguments.extend(rate.map(|rate| format!("--child-rate={rate}")));
+                let trial: Trial = rerun(peer, &Vec::from_iter(arguments.iter().map(String::as_str)))?;
+                out.write(&serde_json::json!({
+                    "conditions": self.conditions(pace),
+                    "pattern": pattern.name(),
+                    "peer": peer,
+                    "steps_per_s": trial.rate().filter(|_| pace == Pace::Full),
+                    "trial": trial,
+                }))?;
+                trials.push((peer, trial));
+            }
+            groups.push(Group { pattern, pace, trials });
+        }
+        Ok(groups)
     }
 }
-
-type Figure = fn(&Trial) -> Option<f64>;
-
-const TABLES: [(&str, Figure); 6] = [
-    ("steps a second", Trial::rate),
-    ("p99, µs", |trial| Some(trial.latency.p99_us)),
-    ("p99.9, µs", |trial| Some(trial.latency.p999_us)),
-    ("longest step, µs", |trial| Some(trial.latency.max_us)),
-    ("bytes to the device for a step", Trial::bytes_for_a_step),
-    ("bytes on disk", Trial::disk_bytes),
-];
 
 /// Runs the rounds, and prints the tables. In a child, runs one trial and prints its figures.
 pub(crate) fn run(mixed: &Mixed) -> Result<()> {
     if let Some((peer, pattern)) = mixed.child.zip(mixed.child_pattern) {
         let _confinement = mixed.memory_limit.map(|limit| Confinement::enter(limit << 20)).transpose()?;
         let dir = empty(mixed.dir.join(peer.name()))?;
-        println!("{}", serde_json::to_string(&Trial::run(pattern, peer, &dir, mixed)?)?);
+        println!("{}", serde_json::to_string(&Trial::run(pattern, peer, mixed.child_rate, &dir, mixed)?)?);
         return Ok(std::fs::remove_dir_all(dir)?);
-    }
-    if mixed.rate.len() > 1 && mixed.rate.len() != mixed.patterns.len() {
-        return Err(
-            format!("give --rate one number, or {}: one for each pattern", mixed.patterns.len()).into()
-        );
     }
     for peer in &mixed.peers {
         stores::opener(*peer)?;
     }
-    let (mut out, mut trials) = (Out::create(mixed.out.as_deref())?, Vec::new());
-    for round in 0..mixed.rounds as usize {
+    let (mut out, mut groups) = (Out::create(mixed.out.as_deref())?, Vec::new());
+    for round in 0..mixed.rounds {
         for &pattern in &mixed.patterns {
-            for &peer in mixed.peers.iter().cycle().skip(round).take(mixed.peers.len()) {
-                eprintln!("round {} of {}: {} on {}", round + 1, mixed.rounds, pattern.name(), peer.name());
-                let trial: Trial = rerun(peer, &["--child-pattern", &pattern.name()])?;
-                out.write(&serde_json::json!({
-                    "conditions": mixed.conditions(),
-                    "pattern": pattern.name(),
-                    "peer": peer,
-                    "steps_per_s": trial.rate(),
-                    "trial": trial,
-                }))?;
-                trials.push(((pattern, peer), trial));
-            }
+            groups.extend(mixed.run_pattern(pattern, round, &mut out)?);
         }
     }
     println!("{}", Machine::here(&mixed.dir));
     println!("{}", Vec::from_iter(std::env::args().skip(1)).join(" "));
-    for (name, figure) in TABLES {
-        let cell =
-            |cell| median(trials.iter().filter(|(of, _)| *of == cell).filter_map(|(_, trial)| figure(trial)));
-        print!("\n{}", table(mixed, name, cell));
-    }
+    print!("{}", report::tables(mixed, &groups));
     Ok(())
-}
-
-/// A row for each pattern, with the figure of each store, and the ratios of the first store's to the others'.
-fn table(mixed: &Mixed, name: &str, cell: impl Fn((Pattern, PeerName)) -> Option<f64>) -> String {
-    let (mut out, peers) = (String::new(), &mixed.peers);
-    let ratio =
-        |pattern, peer| Some(cell((pattern, peers[0]))? / cell((pattern, peer)).filter(|&of| of > 0.0)?);
-    let ratio_names = peers[1..].iter().map(|peer| format!("× {}", peer.name()));
-    heading(&mut out, name, &Vec::from_iter(peers.iter().map(|peer| peer.name()).chain(ratio_names)));
-    for &pattern in &mixed.patterns {
-        let figures = peers.iter().map(|&peer| cell((pattern, peer)));
-        let ratios = peers[1..].iter().map(|&peer| ratio(pattern, peer));
-        row(&mut out, &pattern.name(), figures.chain(ratios).map(|figure| figure.map(short)).collect());
-    }
-    let means = peers[1..].iter().map(|&peer| {
-        let product: Option<f64> = mixed.patterns.iter().map(|&pattern| ratio(pattern, peer)).product();
-        Some(short(product?.powf(1.0 / mixed.patterns.len() as f64)))
-    });
-    row(&mut out, "geometric mean", peers.iter().map(|_| None).chain(means).collect());
-    out
 }
 
 #[cfg(test)]

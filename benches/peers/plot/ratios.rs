@@ -33,7 +33,8 @@ struct Row {
 /// `None` unless Esker and another store have run the same work.
 pub(super) fn plot(groups: &[Group<'_>], patterns: &[PatternRate]) -> Option<String> {
     let mut panels = Vec::from_iter(groups.iter().map(Panel::of_group));
-    for conditions in BTreeSet::from_iter(patterns.iter().map(|one| &one.conditions)) {
+    let with_rates = patterns.iter().filter(|one| one.steps_per_s.is_some());
+    for conditions in BTreeSet::from_iter(with_rates.map(|one| &one.conditions)) {
         panels.push(Panel::of_patterns(patterns, conditions));
     }
     panels.retain(|panel| panel.rows.iter().flat_map(|row| &row.ratios).any(Option::is_some));

@@ -2,6 +2,7 @@
 
 mod logs;
 mod rows;
+mod scattered;
 
 use super::client::Client;
 use crate::peer::Result;
@@ -33,6 +34,12 @@ pub(crate) enum Pattern {
     Posts,
     /// Add a point to 10 series, delete their oldest points, and list 20 points at each end of one.
     Series,
+    /// Add 4 sessions under random keys, delete the 4 oldest, and get 10, mostly new ones.
+    Sessions,
+    /// Move an edge of a graph, and get the nodes at both of its ends, with their edges.
+    Graph,
+    /// Get and overwrite 2 accounts, add a posting to each, and list the 5 newest postings of one.
+    Ledger,
 }
 
 impl Pattern {
@@ -47,6 +54,9 @@ impl Pattern {
             Pattern::RaftLog => logs::raft_log(client, rows),
             Pattern::Posts => logs::posts(client, rows),
             Pattern::Series => logs::series(client, rows),
+            Pattern::Sessions => scattered::sessions(client, rows),
+            Pattern::Graph => scattered::graph(client, rows),
+            Pattern::Ledger => scattered::ledger(client, rows),
         }
     }
 }
