@@ -34,6 +34,7 @@ mod retention;
 mod salvage;
 mod scrub;
 mod sorted;
+mod space;
 mod store;
 mod sync;
 mod tables;

@@ -32,26 +32,22 @@ pub(crate) mod rank {
     pub(crate) const BACKLOG: u8 = 3;
     /// The time at which a keyspace next looks for expired keys.
     pub(crate) const PURGE_AT: u8 = 4;
-    /// The reserve on the disk, for one compaction.
-    pub(crate) const IN_USE: u8 = 4;
-    /// The promise of free space to a compaction.
-    pub(crate) const PROMISING: u8 = 5;
     /// A keyspace, so that it runs one flush at a time.
-    pub(crate) const FLUSHING: u8 = 6;
+    pub(crate) const FLUSHING: u8 = 5;
     /// The segments that a checkpoint or a verification reads.
-    pub(crate) const LOG_READERS: u8 = 7;
+    pub(crate) const LOG_READERS: u8 = 6;
     /// Subscriptions, change feeds, and the segments kept for them.
-    pub(crate) const RETENTION: u8 = 8;
+    pub(crate) const RETENTION: u8 = 7;
     /// The current segment, and closed ones that are not synced. Its holder may wait for records in place.
-    pub(crate) const LOG_WRITER: u8 = 9;
+    pub(crate) const LOG_WRITER: u8 = 8;
     /// The creation of the next segment.
-    pub(crate) const NEXT_SEGMENT: u8 = 10;
+    pub(crate) const NEXT_SEGMENT: u8 = 9;
     /// The version set. It is held while the MANIFEST is synced.
-    pub(crate) const MANIFEST: u8 = 11;
+    pub(crate) const MANIFEST: u8 = 10;
     /// Sequence numbers, the log's buffer, active memtables, and the queues of watches.
-    pub(crate) const COMMIT: u8 = 12;
+    pub(crate) const COMMIT: u8 = 11;
     /// A keyspace's list of memtables, and its version.
-    pub(crate) const LAYERS: u8 = 13;
+    pub(crate) const LAYERS: u8 = 12;
 }
 
 /// A mutex of the rank `RANK`. It ignores poisoning, as [`sync::lock`] does.

@@ -43,7 +43,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine",
         "entry fork hook job metrics sorted sync < error expiry lock_order operator pin < event fs memtable options < encryption < record \
-         workers < key_file manifest wal < batch < context image scrub tables < salvage < value_tables < read < compaction \
+         workers < key_file manifest wal < batch space < context image scrub tables < salvage < value_tables < read < compaction \
          < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
          changes maintenance tools transaction < layers scope < typed",
     ),
@@ -55,31 +55,31 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/background",
         "giving_way interrupts keepers prefix_filters simulation told_job < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
-         removed_log replace_damaged rescue slices < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
+         removed_log replace_damaged rescue slices < room < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     (
         "src/engine/compaction",
         "cutoff input layout older panics rate split < dead_space < collapse picker < borders output < \
-         flush_job spill subcompaction < job trim",
+         flush_job spill steps subcompaction < job trim",
     ),
     (
         "src/engine/compaction/picker",
-        "region sizes stack < cuts delete_only drop_range entry_expiry invariants sketch small_tables tiered ttl_drop \
+        "compaction region sizes stack < clipped cuts delete_only drop_range entry_expiry invariants sketch small_tables tiered ttl_drop \
          < leveled < l0 pack < idle level_scores cost_model value_gc < fifo full_disk manual",
     ),
     (
         "src/engine/conflicts",
         "digests range_map uncontended < locks read_set recent < expiry_conflicts outside_writes reservations searches",
     ),
-    ("src/engine/context", "full_disk < health < store_context"),
+    ("src/engine/context", "health < store_context"),
     (
         "src/engine/encryption",
         "nonces secret < cipher < hex pages < master < keyring master_file < keys < table",
     ),
     (
         "src/engine/fs",
-        "cgroup direct eviction filename interrupted lock_owner no_wait ready_pages system < cold_reads lazy_file quota reserve_file < held_file lending simulated \
+        "cgroup direct eviction filename interrupted lock_owner no_wait ready_pages system < cold_reads lazy_file quota < held_file simulated \
          < foreign lock mmap positioned < local_file < mapped_log < local < memory_env",
     ),
     ("src/engine/fs/local", "dir_handle resolved"),
@@ -97,7 +97,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/memtable",
-        "block < arena < bloom range_delete_index versions < range_deletes tree < cursor gaps inserter",
+        "block < arena < bloom range_delete_index versions < range_deletes tree < cursor gaps inserter spare",
     ),
     ("src/engine/layers", "assembly builder conditions db kept_files keyspace options pool view"),
     ("src/engine/maintenance", "compactions damaged keys scrubbing"),
@@ -115,9 +115,10 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/scope", "pages scoped < readable writable < atomic"),
     ("src/engine/scrub", "bookmark queue < scrubber < paced_file"),
     ("src/engine/sorted", "sort < flat_map"),
+    ("src/engine/space", "reserve_file shortage < tables < rule < disk < lending"),
     (
         "src/engine/store",
-        "store_id < openings < backup_lag descent directory reserve settings surveys unnumbered \
+        "store_id < openings < backup_lag descent directory settings surveys unnumbered \
          < recorded < recovery < reader < core < disk_space ttl < catch_up < open",
     ),
     (

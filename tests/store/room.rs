@@ -63,7 +63,7 @@ fn memory_that_memtables_do_not_take_is_for_blocks() {
     let budget = 28 << 20;
     // In the simulated environment, background work runs only when the test steps it.
     let env = Arc::new(SimEnv::new());
-    let db = Db::builder().env(env).memory_budget(budget).open("store").unwrap();
+    let db = Db::builder().env(env.clone()).memory_budget(budget).open("store").unwrap();
     let capacity = || db.stats().cache_capacity as usize;
     // Three quarters of the budget, less what the active memtables may take.
     let memtable = budget / 7;
@@ -77,7 +77,10 @@ fn memory_that_memtables_do_not_take_is_for_blocks() {
     assert!(db.step_background().unwrap(), "a memtable is there to be flushed");
     assert_eq!(capacity(), most - memtable, "it takes its memory from the cache");
     while db.step_background().unwrap() {}
-    assert_eq!(capacity(), most, "and gives it back");
+    assert_eq!(capacity(), most - memtable, "and keeps it for the next memtable");
+    env.advance(std::time::Duration::from_secs(5));
+    while db.step_background().unwrap() {}
+    assert_eq!(capacity(), most, "until the writes end");
 }
 
 #[test]

@@ -29,6 +29,7 @@ use esker_tests::op::{Case, Op};
 /// A run that never reaches one of these would prove little.
 const EVENTS: &[&str] = &[
     "changes from feeds",
+    "clipping steps",
     "commits that a crash undid",
     "compactions",
     "crowded disks",

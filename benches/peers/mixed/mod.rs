@@ -76,7 +76,7 @@ pub(crate) struct Mixed {
 enum Pace {
     /// As fast as the store takes them.
     Full,
-    /// At half of the full rate of the slowest store.
+    /// At half of RocksDB's full rate, or else of the first store's.
     Equal,
     /// At 70 % of the store's own full rate.
     Busy,
@@ -102,10 +102,10 @@ impl Group {
 
 impl Pace {
     /// The steps a second for a store, given the trials at `full` speed.
-    fn rate(self, peer: PeerName, full: &Group) -> Option<u32> {
+    fn rate(self, peer: PeerName, first: PeerName, full: &Group) -> Option<u32> {
         let rate = match self {
             Pace::Full => return None,
-            Pace::Equal => 0.5 * full.trials.iter().filter_map(|(_, trial)| trial.rate()).reduce(f64::min)?,
+            Pace::Equal => 0.5 * full.trial_of(PeerName::Rocksdb).or(full.trial_of(first))?.rate()?,
             Pace::Busy => 0.7 * full.trial_of(peer)?.rate()?,
         };
         Some((rate as u32).max(1))
@@ -134,7 +134,7 @@ impl Mixed {
             for &peer in self.peers.iter().cycle().skip(round as usize).take(self.peers.len()) {
                 eprintln!("round {}: {} on {}, {}", round + 1, pattern.name(), peer.name(), pace.name());
                 let mut arguments = vec![format!("--child-pattern={}", pattern.name())];
-                let rate = groups.first().and_then(|full| pace.rate(peer, full));
+                let rate = groups.first().and_then(|full| pace.rate(peer, self.peers[0], full));
                 arguments.extend(rate.map(|rate| format!("--child-rate={rate}")));
                 let trial: Trial = rerun(peer, &Vec::from_iter(arguments.iter().map(String::as_str)))?;
                 out.write(&serde_json::json!({

@@ -257,7 +257,7 @@ impl Db {
         drop(bypass);
         core.keyspaces.remove(name);
         keyspace.forget_contents();
-        core.rest_reserve();
+        core.replenish(0);
         // Writers that waited because of this keyspace now find that it is gone. Other writers may have space
         // again.
         core.committer.backpressure.progress.signal();

@@ -4,7 +4,6 @@ use crate::background::{self, Pool, Threads};
 use crate::batch::Ops;
 use crate::conflicts::{OutsideWrites, ReadSet};
 use crate::error::{Error, Result};
-use crate::fs::MIN_FLOOR;
 use crate::in_memory::Limit;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::VersionEdit;
@@ -217,7 +216,7 @@ impl Handle {
             result = result.and(health.check_writable().and_then(|()| close_log(core)));
             if health.check_writable().is_ok() {
                 core.remove_obsolete();
-                core.rest_reserve();
+                core.replenish(0);
             }
         }
         {
@@ -231,7 +230,7 @@ impl Handle {
             if !core.read_only {
                 core.store.versions.close();
             }
-            core.reserve.file.close();
+            core.store.disk.close();
             health.close();
         }
         committer.publish.wake();
@@ -271,7 +270,7 @@ fn shorten_log(core: &Core, replayed: usize) {
         let _ = core.all_keyspaces().iter().try_for_each(|keyspace| {
             // The segments of earlier openings may have taken the room for this flush, and only it frees
             // them.
-            core.reserve.file.set_floor(MIN_FLOOR / 2);
+            core.store.disk.lower_floor();
             background::flush_keyspace(core, keyspace)
         });
         core.note_tables();
@@ -282,14 +281,13 @@ fn shorten_log(core: &Core, replayed: usize) {
 fn worth_a_flush(core: &Core) -> Option<Vec<Arc<KeyspaceState>>> {
     let mut keyspaces = core.all_keyspaces();
     keyspaces.retain(|keyspace| keyspace.has_sealed() || !keyspace.memtable().is_empty());
-    let bytes = core.committer.active_bytes() + core.committer.backpressure.sealed_bytes();
+    let bytes = core.committer.backpressure.active_bytes() + core.committer.backpressure.sealed_bytes();
     let is_worth = bytes >= WORTH_A_FLUSH.max(keyspaces.len() * WORTH_A_TABLE) && !core.settings.is_in_memory;
     // A program that runs briefly may leave no time for compactions. Its L0 must not grow faster for this.
     let has_room = |keyspace: &Arc<KeyspaceState>| {
         keyspace.backlog.l0_runs.load(Ordering::Relaxed) < keyspace.backlog.limits().l0_runs.0 / 2
     };
-    let has_space =
-        core.space().is_none_or(|space| space.spare > 0) && !core.store.health.full_disk.is_full();
+    let has_space = core.space().is_none_or(|space| space.spare > 0) && !core.store.disk.is_full();
     (is_worth && has_space && keyspaces.iter().all(has_room)).then_some(keyspaces)
 }
 

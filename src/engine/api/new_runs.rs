@@ -4,7 +4,7 @@
 //! MANIFEST. The tables of each keyspace become its newest run of level 0, so that their entries hide all
 //! older ones.
 
-use crate::background::{self, Bypass, Effect};
+use crate::background::{self, Bypass};
 use crate::batch::Op;
 use crate::context::StoreContext;
 use crate::error::{Error, Result};
@@ -12,6 +12,7 @@ use crate::fs::filename::FileName;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
 use crate::retention::Marked;
+use crate::space::Effect;
 use crate::store::{Core, ttl};
 use esker_table::SeqNo;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! [`Spilled`]: the operations of a batch or a transaction that have moved from memory to [spills](Spill).
 
 use super::new_runs::NewRun;
-use crate::background::{self, Effect};
+use crate::background;
 use crate::batch::WriteBatch;
 use crate::batch::{BatchPosition, Op};
 use crate::compaction::Spill;
@@ -9,6 +9,7 @@ use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
 use crate::read::Bounds;
+use crate::space::Effect;
 use crate::store::Core;
 use esker_table::key::head;
 use esker_table::{Found, Kind, LookupKey, SeqNo, Slice};

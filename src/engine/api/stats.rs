@@ -263,7 +263,7 @@ pub(super) fn keyspace_stats(core: &Core, keyspace: &KeyspaceState) -> KeyspaceS
         dead_value_bytes,
         flushes: keyspace.work.flushes.load(Ordering::Relaxed),
         compactions: keyspace.work.compactions.load(Ordering::Relaxed),
-        is_compacting: keyspace.work.compacting.load(Ordering::Relaxed) > 0,
+        is_compacting: keyspace.backlog.compacting.load(Ordering::Relaxed) > 0,
         stall: core.committer.backpressure.stall_of(keyspace),
     }
 }
@@ -322,7 +322,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         open_tables: open_tables as u64,
         open_table_bytes: open_table_bytes as u64,
         prefix_filter_bytes: core.caches.tables.prefix_filter_bytes() as u64,
-        memtable_bytes: core.committer.active_bytes() as u64,
+        memtable_bytes: core.committer.backpressure.active_bytes() as u64,
         sealed_bytes: backpressure.sealed_bytes() as u64,
         snapshots: core.snapshots.count() as u64,
         oldest_snapshot_millis: core.snapshots.earliest_millis(),

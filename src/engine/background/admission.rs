@@ -1,33 +1,16 @@
-//! Decides whether the disk has room for a write, beside the [reserve](crate::store::Core::reserve).
+//! Admits writes as far as the disk [has room](crate::space::Space::judge), and frees space for them.
 //!
-//! That depends on the spare space that the write would leave, counted in [margins](Space::margin):
-//!
-//! | below | |
-//! |---|---|
-//! | 3 | background work frees space, until there are 4 again |
-//! | 2 | writes that only add wait for that. If it cannot reach 4, the disk is full, and they fail until there are 4 |
-//! | 1 | writes that also delete wait, or fail |
-//! | 0 | deletes and unlimited writes wait, or fail |
-//!
-//! There are two exceptions, so that a way out stays open. If others have filled a roomy disk, the room for a
-//! compaction may be incomplete, and deletes then take some of it. And a range delete that removes much is
-//! never refused.
+//! A range delete that removes much is never refused, so that a way out stays open.
 
-use super::reclaim::{Need, ask_for_space, has_seen_all_writes, reclaim};
+use super::reclaim::{ask_for_space, has_seen_all_writes, reclaim};
 use crate::batch::{Op, Ops};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
-use crate::fs::MIN_FLOOR;
 use crate::read::{Bounds, Cursor, ReadOptions};
-use crate::store::{Core, Promise, Space};
+use crate::space::{Booking, Effect, MIN_FLOOR, Need, Verdict};
+use crate::store::Core;
 use crate::write::WriteOptions;
 use std::ops::Bound::{Excluded, Included, Unbounded};
-use std::sync::atomic::Ordering::Relaxed;
-
-/// The numbers of margins in the table above.
-const SCARCE: u64 = 3;
-const FOR_ADDING: u64 = 2;
-const FOR_BOTH: u64 = 1;
 
 /// Writes of this size count from their admission on, so that several threads do not rely on the same bytes.
 const LONG: u64 = 16 << 10;
@@ -36,15 +19,6 @@ const LONG: u64 = 16 << 10;
 const LAST_WAY_BYTES: usize = 4 << 10;
 
 const FREEING: &str = "disk space is being freed";
-
-/// What a write does to the size of the data.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Effect {
-    pub(crate) adds: bool,
-    pub(crate) deletes: bool,
-    /// Whether it is [unlimited](crate::WriteOptions::unlimited), because deletes depend on it.
-    pub(crate) is_unlimited: bool,
-}
 
 impl Effect {
     /// The effect of the write with one more operation.
@@ -58,29 +32,37 @@ impl Effect {
 
 /// [`make_room`] for operations that go to the log. The caller keeps the result until they are written.
 #[inline(always)]
-pub(crate) fn admit<'a>(core: &'a Core, ops: &Ops<'_>, options: WriteOptions) -> Result<Option<Promise<'a>>> {
+pub(crate) fn admit<'a>(core: &'a Core, ops: &Ops<'_>, options: WriteOptions) -> Result<Option<Booking<'a>>> {
     let bytes = ops.byte_len() as u64;
-    if bytes < LONG && core.reserve.allows(&core.committer, bytes) {
-        Ok(None)
-    } else {
-        look_and_admit(core, ops, options)
+    if bytes < LONG && is_allowed(core, bytes) { Ok(None) } else { look_and_admit(core, ops, options) }
+}
+
+#[inline(always)]
+fn is_allowed(core: &Core, bytes: u64) -> bool {
+    core.store.disk.allows(core.committer.backpressure.taken_bytes() + bytes)
+}
+
+/// Begins the next allowance before the writers have used up theirs, so that none has to grow the reserve.
+/// Leaves it to them if space is scarce, or would be if the system's report lacked all of the log.
+pub(super) fn renew_allowance(core: &Core) {
+    if core.store.disk.allows_little(core.committer.backpressure.taken_bytes())
+        && core.space().is_none_or(|space| space.is_enough_for(core.committer.log_bytes()))
+    {
+        // The write that needs the room gets the error.
+        let _ = make_room(core, 1, Effect { adds: true, ..Effect::default() }, true);
     }
 }
 
 #[cold]
-fn look_and_admit<'a>(core: &'a Core, ops: &Ops<'_>, options: WriteOptions) -> Result<Option<Promise<'a>>> {
+fn look_and_admit<'a>(core: &'a Core, ops: &Ops<'_>, options: WriteOptions) -> Result<Option<Booking<'a>>> {
     let effect =
         || ops.iter().fold(Effect { is_unlimited: options.unlimited, ..Effect::default() }, Effect::with);
     let has_room = |bytes| {
-        if core.reserve.allows(&core.committer, bytes) {
-            Ok(())
-        } else {
-            make_room(core, bytes, effect(), options.no_stall)
-        }
+        if is_allowed(core, bytes) { Ok(()) } else { make_room(core, bytes, effect(), options.no_stall) }
     };
     let bytes = ops.byte_len() as u64;
     if bytes >= LONG {
-        return core.reserve.book(bytes, has_room).map(Some);
+        return core.store.disk.book_write(bytes, has_room).map(Some);
     }
     match has_room(bytes) {
         Err(error) if error.is_out_of_space() && !effect().adds && is_last_way_out(core, ops) => {
@@ -95,7 +77,7 @@ fn is_last_way_out(core: &Core, ops: &Ops<'_>) -> bool {
     let Some(space) = core.space() else { return false };
     // What cannot be read may be worth removing too, but not at the cost of the floor.
     ops.byte_len() <= LAST_WAY_BYTES
-        && ops.iter().any(|op| removes_much(core, op, space.margin).unwrap_or(space.unpromised > 0))
+        && ops.iter().any(|op| removes_much(core, op, space.margin).unwrap_or(space.unbooked > 0))
 }
 
 /// Whether `op` deletes a range with `much` bytes of live pairs, or with all of its keyspace. So only few can
@@ -126,59 +108,55 @@ fn removes_much(core: &Core, op: Op<'_>, much: u64) -> Result<bool> {
 /// `Io` for lack of space. `Busy` instead of waiting, if `no_stall` is set. Those of flushes and compactions.
 pub(crate) fn make_room(core: &Core, bytes: u64, effect: Effect, no_stall: bool) -> Result<()> {
     core.store.health.check_writable().map_err(|error| core.explain(error))?;
-    let space = core.replenish_within(bytes, !no_stall);
-    let is_full = core.store.health.full_disk.is_full();
-    let is_ample =
-        |space: &Space| if is_full { space.is_enough_for(bytes) } else { space.leaves(SCARCE, bytes) };
-    let Some(space) = space.filter(|space| !is_ample(space)) else {
-        core.reserve.allow(&core.committer, space.as_ref(), SCARCE);
+    let (disk, usage) = (&core.store.disk, core.usage());
+    let need = Need { bytes: bytes.max(1), deletes: !effect.adds || effect.is_unlimited };
+    let Some(space) = core.replenish_within(need.bytes, !no_stall) else {
+        disk.allow(usage, None);
         return Ok(());
     };
-    let need = Need { bytes: bytes.max(1), deletes: !effect.adds || effect.is_unlimited };
-    if fits(core, &space, bytes, effect) {
-        // An attempt after each delete would find nothing new.
-        if !is_full || space.unflushed >= space.margin / 2 {
-            ask_for_space(core, Need { deletes: false, ..need });
+    match space.judge(bytes, effect, no_stall && is_hopeless(core, need)) {
+        Verdict::Admit => {
+            disk.allow(usage, Some(&space));
+            Ok(())
         }
-        return Ok(());
+        Verdict::AdmitAndFree => {
+            // An attempt after each delete would find nothing new.
+            if !space.is_full || usage.unflushed >= space.margin / 2 {
+                ask_for_space(core, Need { deletes: false, ..need });
+            }
+            Ok(())
+        }
+        Verdict::FreeFirst if !no_stall => free_for(core, need, effect),
+        Verdict::FreeFirst => {
+            ask_for_space(core, need);
+            Err(Error::Busy { what: FREEING })
+        }
+        Verdict::Refuse => {
+            ask_for_space(core, need);
+            Err(refusal(core, bytes, effect))
+        }
     }
-    if no_stall {
-        let refused = core.reserve.attempts.refused.load(Relaxed);
-        let is_hopeless =
-            if is_full { has_seen_all_writes(core, need) } else { (1..=need.bytes).contains(&refused) };
-        ask_for_space(core, need);
-        return Err(if is_hopeless { refusal(core, bytes, effect) } else { Error::Busy { what: FREEING } });
+}
+
+/// Whether the last attempt to free space has shown that another would fail.
+fn is_hopeless(core: &Core, need: Need) -> bool {
+    if core.store.disk.is_full() {
+        has_seen_all_writes(core, need)
+    } else {
+        (1..=need.bytes).contains(&core.store.disk.refused())
     }
+}
+
+fn free_for(core: &Core, need: Need, effect: Effect) -> Result<()> {
     let stall = core.committer.backpressure.stall(FREEING);
     let has_freed = reclaim(core, need)?;
     drop(stall);
-    if has_freed || core.replenish(bytes).is_none_or(|space| fits(core, &space, bytes, effect)) {
+    let verdict = || core.replenish(need.bytes).map(|space| space.judge(need.bytes, effect, true));
+    if has_freed || verdict() != Some(Verdict::Refuse) {
         Ok(())
     } else {
-        Err(refusal(core, bytes, effect))
+        Err(refusal(core, need.bytes, effect))
     }
-}
-
-fn fits(core: &Core, space: &Space, bytes: u64, effect: Effect) -> bool {
-    if !effect.adds || effect.is_unlimited {
-        // Without some deletes, nothing would ever be dead.
-        let are_few = !effect.adds
-            && core.reserve.delete_bytes.load(Relaxed) + space.unflushed + bytes < space.margin / 2;
-        space.leaves(0, bytes) || (space.unpromised > 2 * bytes && (are_few || cannot_compact(core, space)))
-    } else if effect.deletes {
-        space.leaves(FOR_BOTH, bytes)
-    } else if core.store.health.full_disk.is_full() {
-        space.is_enough_for(bytes)
-    } else {
-        space.leaves(FOR_ADDING, bytes)
-    }
-}
-
-/// Whether most of the room for a compaction is missing, and not just lent. Others have then filled a disk
-/// that was roomy.
-fn cannot_compact(core: &Core, space: &Space) -> bool {
-    space.usable + space.promised < space.for_compaction / 2
-        && core.store.versions.with_state(|state| state.obsolete.is_empty())
 }
 
 fn refusal(core: &Core, bytes: u64, effect: Effect) -> Error {

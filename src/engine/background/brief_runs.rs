@@ -4,8 +4,8 @@
 //! brief run that has written does a share of the work that earlier runs have left, before it closes.
 
 use super::pick_context::with_pick_context;
+use super::room::run_within_space;
 use super::scheduler::tolerate;
-use super::slices::run_within_space;
 use crate::compaction::picker::Compaction;
 use crate::compaction::{self, PickContext};
 use crate::keyspaces::KeyspaceState;
@@ -61,11 +61,10 @@ pub(crate) fn catch_up_before_close(core: &Core) {
 
 /// The next compaction of a keyspace, if it has entries of an earlier run.
 fn due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Option<compaction::Pick> {
-    let health = &core.store.health;
     if keyspace.is_paused()
         || keyspace.is_dropped()
-        || health.check_writable().is_err()
-        || health.full_disk.is_full()
+        || core.store.health.check_writable().is_err()
+        || core.store.disk.is_full()
     {
         return None;
     }

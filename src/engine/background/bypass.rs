@@ -11,7 +11,7 @@
 //! | feeds, also in a reader | reporting the change when they pass its number |
 //! | a repair | taking no entry from the log that is older than the change |
 
-use super::flush::{flush_in_passing, flush_keyspace};
+use super::flush::{flush_in_passing, flush_keyspaces};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{KeyspaceEdit, KeyspaceId, Version, VersionEdit};
@@ -35,9 +35,10 @@ impl<'a> Bypass<'a> {
     /// not flushed.
     pub(crate) fn begin(core: &'a Core, keyspaces: &'a [Arc<KeyspaceState>]) -> Result<Bypass<'a>> {
         let flush = || {
-            for keyspace in keyspaces.iter().filter(|keyspace| !keyspace.is_dropped()) {
-                flush_in_passing(core, std::slice::from_ref(keyspace))?;
-            }
+            flush_in_passing(
+                core,
+                &Vec::from_iter(keyspaces.iter().filter(|one| !one.is_dropped()).cloned()),
+            )?;
             flush_unlogged_writes(core)
         };
         // Most of the memtables is flushed now, before writers have to wait.
@@ -89,21 +90,21 @@ pub(crate) fn flush_unlogged_writes(core: &Core) -> Result<()> {
     if !core.committer.log.is_bypassed.load(Ordering::Relaxed) {
         return Ok(());
     }
-    for keyspace in
-        core.all_keyspaces().iter().filter(|keyspace| keyspace.options.log && !keyspace.is_dropped())
-    {
+    flush_those(core, |keyspace| {
         let flushed = core.store.versions.bypassed_seqno(keyspace.id);
-        if flushed.is_some_and(|flushed| flushed < keyspace.last_unlogged()) {
-            flush_keyspace(core, keyspace)?;
-        }
-    }
-    Ok(())
+        keyspace.options.log && flushed.is_some_and(|flushed| flushed < keyspace.last_unlogged())
+    })
+}
+
+/// They share their syncs.
+fn flush_those(core: &Core, is_due: impl Fn(&KeyspaceState) -> bool) -> Result<()> {
+    let mut keyspaces = core.all_keyspaces();
+    keyspaces.retain(|keyspace| !keyspace.is_dropped() && is_due(keyspace));
+    if keyspaces.is_empty() { Ok(()) } else { flush_keyspaces(core, &keyspaces) }
 }
 
 /// Like [`flush_unlogged_writes`], but also flushes the keyspaces without a log.
 pub(crate) fn flush_unlogged(core: &Core) -> Result<()> {
-    for keyspace in core.all_keyspaces().iter().filter(|keyspace| !keyspace.options.log) {
-        flush_keyspace(core, keyspace)?;
-    }
+    flush_those(core, |keyspace| !keyspace.options.log)?;
     flush_unlogged_writes(core)
 }

@@ -8,7 +8,7 @@
 //! earlier strategy may shrink too. If the disk has no room to copy them, they count as they are measured.
 
 use super::new_tables::{discard, job_context, replace_tables};
-use super::run::{serve_others, tell_compacted};
+use super::run::{note_installed, serve_others, tell_ended};
 use super::told_job::ToldJob;
 use crate::compaction::picker::by_age;
 use crate::compaction::picker::fifo::{counted_bytes, min_bytes};
@@ -73,7 +73,7 @@ pub(super) fn shrink_before(core: &Core, keyspace: &KeyspaceState, pick: &Pick) 
     let Some(table) = oldest_beside(&keyspace.version(), pick) else { return Ok(()) };
     // A full disk cannot wait for a copy.
     let spare = core.space().map_or(u64::MAX, |space| space.spare);
-    if core.store.health.full_disk.is_full() || table.meta.size > spare {
+    if core.store.disk.is_full() || table.meta.size > spare {
         return Ok(());
     }
     let copy = |trimmer: &mut Trimmer<'_>| {
@@ -242,7 +242,8 @@ impl Trimmer<'_> {
         self.has_changed = true;
         job.end(&trimmed.added);
         let report = Report { bytes_read: table.meta.size, bytes_written, ..Report::default() };
-        tell_compacted(core, self.keyspace, table.level, tables, &report, began);
+        note_installed(core, &report, tables);
+        tell_ended(core, self.keyspace, table.level, tables, &report, began);
         Ok(())
     }
 }

@@ -74,7 +74,7 @@ pub(super) fn flush_pending(core: &Core) -> Result<bool> {
     if waiting.is_empty() {
         return Ok(false);
     }
-    if core.store.health.full_disk.is_full() {
+    if core.store.disk.is_full() {
         // Seal the active memtables too, so that the flush leaves out entries that were deleted in the
         // meantime.
         waiting.iter().for_each(|keyspace| core.committer.seal(keyspace.id));
@@ -308,7 +308,7 @@ fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
     // A submitted write may still be in the log's buffer. The feed of another process would find it only in a
     // table, and call it unlogged.
     let lsn = flushes.iter().flat_map(|flush| &flush.sealed).map(|sealed| sealed.lsn).max();
-    core.committer.write_to_os(lsn.unwrap_or(0))?;
+    core.committer.write_to_os(lsn.unwrap_or(0).min(core.committer.unwritten_end()))?;
     Ok(oldest)
 }
 
@@ -341,17 +341,27 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
     };
     let flushed: Vec<_> = flushes.iter().map(|flush| (&**flush.keyspace, flush.sealed.len())).collect();
     install(core, edit, &flushed)?;
-    core.store.health.full_disk.note_fit();
+    core.store.disk.note_fit();
     core.note_tables();
     let tables: u64 = flushes.iter().map(|flush| flush.added.len() as u64).sum();
     // One sync for each table, one for their directory and one for the MANIFEST.
     core.store.metrics.write.fsyncs.add(tables + u64::from(tables > 0) + 1);
     core.committer.backpressure.remove_sealed_bytes(flushes.iter().map(KeyspaceFlush::memory).sum());
+    keep_arena(core, flushes);
     core.remove_old_segments();
     core.replenish(0);
     core.committer.backpressure.progress.signal();
     core.committer.workers.wake_for(Duty::Compaction);
     Ok(())
+}
+
+/// Keeps the arena of a full memtable for the next one.
+fn keep_arena(core: &Core, flushes: &[KeyspaceFlush<'_>]) {
+    let filled = flushes.iter().filter(|flush| flush.keyspace.activity.has_filled());
+    let mut sealed = filled.flat_map(|flush| &flush.sealed);
+    if let Some(full) = sealed.find(|sealed| core.committer.is_worth_an_arena(sealed.bytes)) {
+        core.committer.spare.keep(&full.mem);
+    }
 }
 
 fn tell_flushed(core: &Core, flushes: &[KeyspaceFlush<'_>], took: Duration) {

@@ -32,7 +32,12 @@ impl<'a> GivingWay<'a> {
         if !self.may_sleep.load(Relaxed) || !self.core.committer.workers.flush_has_last_core() {
             return;
         }
-        let is_needed = self.core.keyspaces.read().iter().any(|one| one.backlog.nearly_slows_writers());
+        let is_needed = self
+            .core
+            .keyspaces
+            .read()
+            .iter()
+            .any(|one| one.backlog.nearly_slows_writers() || one.backlog.has_much_dead());
         if is_needed || self.slept() >= LONGEST {
             self.may_sleep.store(false, Relaxed);
         } else {

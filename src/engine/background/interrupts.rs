@@ -5,8 +5,8 @@
 
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
+use crate::space::Work;
 use crate::store::Core;
-use crate::sync::std_try_lock;
 use std::sync::atomic::Ordering;
 
 pub(super) const INTERRUPTED: Error = Error::Busy { what: "the compaction was interrupted" };
@@ -23,8 +23,7 @@ pub(super) fn check(keyspace: &KeyspaceState) -> Result<()> {
 
 /// Whether somebody waits for a claim of the keyspace, or for space.
 pub(super) fn is_urgent(core: &Core, keyspace: &KeyspaceState) -> bool {
-    (keyspace.claims.are_wanted() && keyspace.backlog.slows_writers())
-        || std_try_lock(&core.reserve.attempts.running).is_none()
+    (keyspace.claims.are_wanted() && keyspace.backlog.slows_writers()) || core.store.disk.is_at(Work::Freeing)
 }
 
 /// Takes the result of a step, which says whether more may follow. After an interrupt, more does.

@@ -7,7 +7,8 @@
 use crate::compaction::picker::Compaction;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
-use crate::store::{Core, Space};
+use crate::space::Space;
+use crate::store::Core;
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -68,7 +69,7 @@ pub(super) fn collect_freed(core: &Core, bytes: u64) -> Option<Space> {
     let log = &core.committer.log;
     if let Some(oldest) = log.oldest_segment() {
         // The disk's report may have been brought up to date while such a file was still open.
-        log.open_files.wait_for_those_before(oldest, || core.reserve.file.note_removal());
+        log.open_files.wait_for_those_before(oldest, || core.store.disk.note_removal());
     }
     let has_replaced = core.store.versions.with_state(|state| !state.obsolete.is_empty());
     if has_replaced && !core.committer.workers.stepped {

@@ -5,8 +5,8 @@ use super::estimates::expects_runs;
 use super::new_tables::forget_removed_tables;
 use super::outdated::is_outdated;
 use super::pick_context::with_pick_context;
+use super::room::run_within_space;
 use super::scheduler::keep_limit;
-use super::slices::run_within_space;
 use super::space::is_fifo;
 use super::{fifo, interrupts};
 use crate::compaction::{self, ManualPlan, Pick, PickContext, Region};
@@ -72,6 +72,7 @@ pub(crate) fn compact_range(
     // A compaction that has begun may also have older options, and snapshots that are released since.
     let _counted = Counted::new(&keyspace.manual_compactions, 1);
     keyspace.claims.wait_for_running();
+    while interrupts::go_on(rewrite_clipped(core, keyspace))? {}
     let mut plan = ManualPlan::new(
         &keyspace.version(),
         bounds.lower(),
@@ -103,6 +104,18 @@ pub(crate) fn compact_range(
     core.remove_replaced();
     progress(all, all);
     Ok(())
+}
+
+/// Rewrites a table that an interrupted compaction has clipped. Its file may have keys of any range before
+/// its bounds. Returns whether there was one.
+fn rewrite_clipped(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<bool> {
+    let pick = || with_pick_context(core, keyspace, compaction::picker::clipped::pick);
+    if pick().is_none() {
+        return Ok(false);
+    }
+    let _all = keyspace.claims.claim_all();
+    core.store.health.check_writable()?;
+    pick().map_or(Ok(false), |pick| run_within_space(core, keyspace, pick, 1).map(|()| true))
 }
 
 /// Runs the next step of a plan, or waits for the compactions in its way. Returns `false` at the end.

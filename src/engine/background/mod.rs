@@ -23,6 +23,7 @@ mod reclaim;
 mod removed_log;
 mod replace_damaged;
 mod rescue;
+mod room;
 mod run;
 mod scheduler;
 mod scrub;
@@ -34,7 +35,7 @@ mod steps;
 mod threads;
 mod told_job;
 
-pub(crate) use admission::{Effect, admit, make_room};
+pub(crate) use admission::{admit, make_room};
 pub(crate) use brief_runs::catch_up_before_close;
 pub(crate) use bypass::{Bypass, flush_unlogged, flush_unlogged_writes};
 pub(crate) use flush::{flush_keyspace, flush_keyspaces};

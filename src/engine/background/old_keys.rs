@@ -7,7 +7,7 @@
 use super::estimates::expects_runs;
 use super::interrupts;
 use super::removed_log::leave_old_log;
-use super::slices::run_within_space;
+use super::room::run_within_space;
 use crate::compaction::{Choice, Pick, Reason, Region};
 use crate::encryption::{KeyId, Keyring, Keys, MasterKey, PLAIN};
 use crate::error::{Error, Result};

@@ -88,14 +88,14 @@ pub(super) fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<Fil
 /// The size of the largest table that may be rewritten now. A rewrite is never urgent, so it must not risk
 /// filling the disk.
 fn room(core: &Core) -> u64 {
-    if core.store.health.full_disk.is_full() {
+    if core.store.disk.is_full() {
         return 0;
     }
     core.store.env.free_space(&core.store.dir).map_or(u64::MAX, |free| free / ROOM)
 }
 
 /// Runs what [`pick`] has proposed, and begins the pause.
-pub(super) fn rewrite(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) -> Result<()> {
+pub(super) fn rewrite(core: &Core, keyspace: &Arc<KeyspaceState>, pick: Pick) -> Result<()> {
     // Check each table only once while the store is open. A failed rewrite leaves the old table usable.
     pick.choice.tables().for_each(|table| keyspace.old_tables.note_checked(table.number));
     let began = core.store.env.monotonic();

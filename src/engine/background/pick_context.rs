@@ -37,7 +37,7 @@ pub(super) fn with_pick_context<T>(
     let (space, keepers) = (LazyCell::new(|| core.space()), Keepers::of(core, keyspace));
     let has_room_for = |compaction: &Compaction| {
         space.is_none_or(|space| {
-            compaction.tables().all(|table| table.size <= space.usable + space.promised)
+            compaction.tables().all(|table| table.size <= space.usable + space.booked)
                 && keepers.leave_room_for(compaction, &space, false)
         })
     };
@@ -51,8 +51,8 @@ pub(super) fn with_pick_context<T>(
         dead: &|meta| keyspace.estimates.dead(meta, &expired),
         has_room_for: &has_room_for,
         final_size: &|meta| keyspace.final_sizes.get(meta, &options).unwrap_or(0),
-        is_disk_full: core.store.health.full_disk.is_full(),
-        free_bytes: &|| space.map_or(u64::MAX, |space| space.unpromised),
+        is_disk_full: core.store.disk.is_full(),
+        free_bytes: &|| space.map_or(u64::MAX, |space| space.unbooked),
         expects_runs: expects_runs(core, keyspace),
         is_idle: is_idle(core, keyspace),
         expired: expired.clone(),

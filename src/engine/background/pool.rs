@@ -146,8 +146,9 @@ impl Pool {
         if self.0.origin.is_inherited() {
             return 0;
         }
-        let of =
-            |core: &Arc<Core>| core.committer.active_bytes() + core.committer.backpressure.sealed_bytes();
+        let of = |core: &Arc<Core>| {
+            core.committer.backpressure.active_bytes() + core.committer.backpressure.sealed_bytes()
+        };
         let cached = self.0.shared.memory.as_ref().map_or(0, |memory| memory.cache.blocks.bytes_used());
         self.0.members.all().iter().map(of).sum::<usize>() as u64 + cached
     }
@@ -213,17 +214,16 @@ impl PoolState {
     fn has_room(&self) -> bool {
         // A store that cannot flush must not stop the others. Its own limits still hold.
         let mut stores = self.members.all();
-        stores.retain(|core| {
-            core.store.health.check_writable().is_ok() && !core.store.health.full_disk.is_full()
-        });
-        let mut active: Vec<_> = stores.iter().map(|core| (core.committer.active_bytes(), core)).collect();
+        stores.retain(|core| core.store.health.check_writable().is_ok() && !core.store.disk.is_full());
+        let mut active: Vec<_> =
+            stores.iter().map(|core| (core.committer.backpressure.active_bytes(), core)).collect();
         sort_by_key(&mut active, |(bytes, _)| *bytes);
         let mut total: usize = active.iter().map(|(bytes, _)| bytes).sum();
         while let Some((bytes, largest)) = active.pop()
             && total >= self.limits.memtable_bytes
         {
             largest.committer.seal_largest_now();
-            total -= bytes.saturating_sub(largest.committer.active_bytes());
+            total -= bytes.saturating_sub(largest.committer.backpressure.active_bytes());
         }
         stores.iter().map(|core| core.committer.backpressure.sealed_bytes()).sum::<usize>()
             < self.limits.sealed_bytes

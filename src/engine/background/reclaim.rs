@@ -6,18 +6,17 @@ use super::fifo;
 use super::flush::{flush_keyspace, release_log};
 use super::keepers::{Keepers, collect_freed};
 use super::pick_context::with_pick_context;
+use super::room::run_within_space;
 use super::scheduler::{keep_limit, tolerate};
-use super::slices::run_within_space;
 use crate::compaction::picker::{Compaction, ForSpace};
 use crate::compaction::{self, Choice, Pick, PickContext};
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
+use crate::space::{Need, Work};
 use crate::store::Core;
-use crate::sync::{std_lock, std_try_lock};
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// For a write that adds, at most this many bytes are rewritten to free one.
@@ -30,36 +29,17 @@ const DELETED_SHARE: u64 = 8;
 /// How often the disk is looked at while another thread compacts.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
-/// A write that has no room.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Need {
-    /// At least 1.
-    pub(super) bytes: u64,
-    pub(super) deletes: bool,
-}
-
 /// Lets background work make an attempt.
 pub(super) fn ask_for_space(core: &Core, need: Need) {
-    let attempts = &core.reserve.attempts;
-    attempts.is_for_delete.fetch_or(need.deletes, Relaxed);
-    if attempts.wanted.fetch_max(need.bytes, Relaxed) == 0 {
+    if core.store.disk.ask(need) {
         core.committer.workers.wake();
     }
 }
 
-/// Frees space if a writer has asked for it.
+/// Frees space if a writer has asked for it. The other threads of a pool do not queue up behind one that
+/// does.
 pub(super) fn reclaim_wanted(core: &Core) -> Result<()> {
-    let attempts = &core.reserve.attempts;
-    // The other threads of a pool must not queue up behind one store.
-    if attempts.wanted.load(Relaxed) == 0 || std_try_lock(&attempts.running).is_none() {
-        return Ok(());
-    }
-    match attempts.wanted.swap(0, Relaxed) {
-        0 => Ok(()),
-        bytes => {
-            reclaim(core, Need { bytes, deletes: attempts.is_for_delete.swap(false, Relaxed) }).map(drop)
-        }
-    }
+    core.store.disk.take_asked().map_or(Ok(()), |need| reclaim(core, need).map(drop))
 }
 
 /// Drops the tables that are wholly dead. That needs no space, so it goes on while compactions pause.
@@ -68,10 +48,10 @@ pub(super) fn drop_dead_tables(core: &Core) -> Result<()> {
     let has_range_delete = |keyspace: &Arc<KeyspaceState>| keyspace.memtable().range_delete_count() > 0;
     // Only a flush shows what such a delete covers.
     if core.all_keyspaces().iter().any(has_range_delete) && !has_seen_all_writes(core, need) {
-        core.reserve.attempts.wanted.fetch_max(need.bytes, Relaxed);
+        core.store.disk.ask(need);
         reclaim_wanted(core)?;
     }
-    let Some(_running) = std_try_lock(&core.reserve.attempts.running) else { return Ok(()) };
+    let Some(_running) = core.store.disk.try_turn(Work::Freeing) else { return Ok(()) };
     let attempt = Attempt::new(core, need);
     for keyspace in &attempt.keyspaces {
         if let Some(_all) = keyspace.claims.try_claim_all() {
@@ -79,32 +59,27 @@ pub(super) fn drop_dead_tables(core: &Core) -> Result<()> {
         }
     }
     core.remove_replaced();
-    core.committer.look_for_space();
+    core.store.disk.look_for_space();
     Ok(())
 }
 
 /// Whether nothing was written since the last attempt that tried as hard as `need` deserves.
 pub(super) fn has_seen_all_writes(core: &Core, need: Need) -> bool {
-    *std_lock(&core.reserve.attempts.seen) >= Some((core.committer.backpressure.taken_bytes(), need.deletes))
+    core.store.disk.has_tried(need, core.committer.backpressure.taken_bytes())
 }
 
 /// Frees space until there is enough for a write, or nothing pays. Returns whether there is enough.
 pub(super) fn reclaim(core: &Core, need: Need) -> Result<bool> {
-    let attempts = &core.reserve.attempts;
-    let running = std_lock(&attempts.running);
-    let seen = Some((core.committer.backpressure.taken_bytes(), need.deletes));
+    let disk = &core.store.disk;
+    let turn = disk.take_turn(Work::Freeing);
+    let taken = core.committer.backpressure.taken_bytes();
     let is_enough = Attempt::new(core, need).run()?;
-    attempts.refused.store(if is_enough { 0 } else { need.bytes }, Relaxed);
-    let full_disk = &core.store.health.full_disk;
+    disk.note_attempt(need, taken, is_enough);
     let is_news =
-        !is_enough && !full_disk.is_full() && core.space().is_some_and(|space| core.still_refuses(&space));
+        !is_enough && !disk.is_full() && core.space().is_some_and(|space| core.still_refuses(&space));
     let news = is_news.then(|| core.refusal("more data"));
-    if let Some(error) = &news {
-        full_disk.begin(error, None);
-    }
-    let mut last = std_lock(&attempts.seen);
-    *last = seen.max(*last);
-    drop((last, running));
+    news.iter().for_each(|error| disk.note_full(error));
+    drop(turn);
     news.inspect(|error| core.store.events.report(error));
     // Its claims may have kept background work from a compaction.
     if is_enough {
@@ -144,13 +119,13 @@ impl Attempt<'_> {
     fn run(&self) -> Result<bool> {
         let core = self.core;
         core.committer.trim_closed_segments();
-        core.reserve.look_for_freed(&core.committer);
+        core.store.disk.look_for_freed(core.committer.backpressure.taken_bytes());
         if self.compact(Effort::Drops)? {
             return Ok(true);
         }
         let Some(space) = core.space() else { return Ok(true) };
-        core.committer.look_for_space();
-        let is_paused = || core.store.health.full_disk.is_paused(core.store.env.monotonic());
+        core.store.disk.look_for_space();
+        let is_paused = || core.store.disk.is_paused();
         // New deletes may let a flush fit that did not.
         if !(is_paused() && has_seen_all_writes(core, self.need)) && self.flush_pays(space.margin / 2) {
             self.keyspaces.iter().try_for_each(|keyspace| unless_full(flush_keyspace(core, keyspace)))?;
@@ -173,7 +148,9 @@ impl Attempt<'_> {
         if is_enough || !self.need.deletes || has_room || is_paused() {
             return Ok(is_enough);
         }
-        self.compact(Effort::Rewrites(WORTH.max(core.reserve.table_bytes() / (space.margin / DELETED_SHARE))))
+        self.compact(Effort::Rewrites(
+            WORTH.max(core.store.disk.table_bytes() / (space.margin / DELETED_SHARE)),
+        ))
     }
 
     /// A flush frees the log, and lets compactions see the latest deletes. It pays if either is worth `least`
@@ -183,7 +160,7 @@ impl Attempt<'_> {
         let dead = self.keyspaces.iter().map(|keyspace| dead_by_memtable(self.core, keyspace));
         self.need.deletes
             || committer.backpressure.sealed_bytes() > 0
-            || committer.log_bytes().max(committer.active_bytes() as u64) >= least
+            || committer.log_bytes().max(committer.backpressure.active_bytes() as u64) >= least
             || dead.map(|dead| dead.hidden + dead.hidden_values + dead.covered).sum::<u64>() >= least
     }
 

@@ -17,7 +17,8 @@ fn is_gone(core: &Core, name: FileName) -> bool {
 pub(crate) fn check_segments(core: &Core) -> Result<()> {
     let log = &core.committer.log;
     let is_needed = |number| number >= core.store.versions.oldest_wal();
-    let mut segments = log.closed_segments().into_keys().chain(log.written_segment());
+    let mut segments =
+        log.closed_segments().into_keys().chain(log.written_segment()).chain(log.prepared_segment());
     // The store itself may have removed the file after the first look.
     match segments
         .find(|&number| is_needed(number) && is_gone(core, FileName::Wal(number)) && is_needed(number))

@@ -84,7 +84,7 @@ fn move_out_of(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Resul
     let (moves, strategy) =
         (Moves { out_of: [number].into(), given_up: Arc::new(given_up) }, keyspace.options().compaction);
     while let Some(choice) = Choice::moving_out_of(&keyspace.version(), number, moves.clone(), &strategy) {
-        match run_pick(core, keyspace, &Pick { choice, reason: Reason::ValueGc, score: 1.0 }, 1) {
+        match run_pick(core, keyspace, Pick { choice, reason: Reason::ValueGc, score: 1.0 }, 1) {
             Err(Error::Closed) => return Ok(false),
             // Another table is damaged too, and must be given up first.
             Err(error) if error.damaged_table().is_some() => {

@@ -25,7 +25,7 @@ pub(super) fn rescue(core: &Core, keyspace: &Arc<KeyspaceState>, table: Arc<File
     let _claim = keyspace.claims.claim_all();
     core.store.health.check_writable()?;
     while let Some(choice) = next_rewrite(keyspace, number) {
-        run_pick(core, keyspace, &Pick { choice, reason: Reason::Rescue, score: 1.0 }, 1)?;
+        run_pick(core, keyspace, Pick { choice, reason: Reason::Rescue, score: 1.0 }, 1)?;
     }
     core.remove_obsolete();
     Ok(true)

@@ -6,47 +6,116 @@ use super::giving_way::GivingWay;
 use super::interrupts::{self, INTERRUPTED};
 use super::new_tables::{job_context, replace_tables};
 use super::told_job::ToldJob;
-use crate::compaction::{self, Choice, JobContext, Pick, Reason, Region, Report, picker};
+use crate::compaction::{self, Between, Choice, Done, JobContext, Pick, Reason, Region, Report, picker};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::hook::CompactionInfo;
 use crate::job::JobKind;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::{DataFile, FileMeta};
+use crate::manifest::{AddedFile, DataFile};
 use crate::store::Core;
 use crate::tables::TableSlot;
-use crate::workers::stand_in;
+use crate::workers::{Counted, stand_in};
 use esker_table::SeqNo;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Runs a compaction on up to `threads` threads, and installs its result.
-pub(super) fn run_pick(
+/// Runs a compaction in one step on up to `threads` threads, and installs its result.
+pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: Pick, threads: usize) -> Result<()> {
+    let choice = pick.choice.clone();
+    with_job(core, keyspace, pick, threads, |job| job.install(&choice).map(drop))
+}
+
+/// A compaction that has begun.
+pub(super) struct Job<'a> {
+    core: &'a Core,
+    keyspace: &'a KeyspaceState,
+    reason: Reason,
+    context: JobContext<'a>,
+    /// What its steps have installed and counted so far.
+    outputs: Vec<AddedFile>,
+    report: Report,
+}
+
+/// Lets `work` do the steps of a compaction, and tells listeners and writers of it.
+pub(super) fn with_job<T>(
     core: &Core,
     keyspace: &Arc<KeyspaceState>,
-    pick: &Pick,
+    pick: Pick,
     threads: usize,
-) -> Result<()> {
+    work: impl FnOnce(&mut Job<'_>) -> Result<T>,
+) -> Result<T> {
     debug_assert_eq!(picker::check(&keyspace.version(), &pick.choice), Ok(()), "{pick:?}");
     debug_assert!(
         keyspace.claims.running().iter().any(|claimed| claimed.has_runs_of(&Region::of(&pick.choice))),
         "{pick:?} has no claim"
     );
     let began = core.store.env.monotonic();
-    let job = tell_begun(core, keyspace, pick);
-    let giving_way = GivingWay::new(core, pick);
-    let between = between_entries(core, keyspace, pick, &giving_way);
+    let told = tell_begun(core, keyspace, &pick);
+    let giving_way = GivingWay::new(core, &pick);
+    let between = between_entries(core, keyspace, &giving_way);
+    let context = context_for(core, keyspace, &pick, threads, &between);
+    let (reason, output_level, is_paced) = (pick.reason, pick.choice.output_level(), sets_pace(&pick));
+    // It would keep the tables that the steps pass on the disk.
+    drop(pick);
+    let (outputs, report) = (Vec::new(), Report::default());
+    let mut job = Job { core, keyspace, reason, context, outputs, report };
+    let compacting = Counted::new(&keyspace.backlog.compacting, 1);
+    let done = work(&mut job)?;
+    let at_once = keyspace.backlog.compacting.load(Ordering::Relaxed);
+    drop(compacting);
+    told.end(&job.outputs);
+    if let Some(share) = job.report.overwrites {
+        keyspace.backlog.note_overwrites(share, job.report.bytes_read, &keyspace.version());
+    }
+    if is_paced && job.report.bytes_read > 0 {
+        // Compactions that run side by side share their time.
+        let took = core.store.env.monotonic().saturating_sub(began + giving_way.slept() / threads as u32);
+        keyspace.backlog.note_compaction(job.report.bytes_out_of_l0, took / at_once as u32);
+    }
+    tell_ended(core, keyspace, output_level, job.outputs.len(), &job.report, began);
+    Ok(done)
+}
+
+/// Whether writers may come to wait for compactions like this one.
+fn sets_pace(pick: &Pick) -> bool {
+    match pick.reason {
+        Reason::Manual
+        | Reason::Clipped
+        | Reason::Outdated
+        | Reason::OldKey
+        | Reason::Rescue
+        | Reason::ExpiredEntries => false,
+        Reason::Seeks => pick.choice.bytes_out_of_l0() > 0,
+        _ => true,
+    }
+}
+
+fn context_for<'a>(
+    core: &'a Core,
+    keyspace: &'a KeyspaceState,
+    pick: &Pick,
+    threads: usize,
+    between: &'a Between<'a>,
+) -> JobContext<'a> {
     let mut context = JobContext {
         threads,
         is_thorough: keyspace.manual_compactions.load(Ordering::Relaxed) > 0,
-        ..job_context(core, keyspace, Some(&between))
+        ..job_context(core, keyspace, Some(between))
     };
-    if let (Some(filter), Choice::Compact(compaction)) = (context.options.filter.clone(), &pick.choice) {
-        let is_full = compaction.tables().count()
-            == keyspace.version().runs().map(|run| run.tables.len()).sum::<usize>();
-        let info = CompactionInfo { is_manual: pick.reason == Reason::Manual, is_full };
+    let Choice::Compact(compaction) = &pick.choice else { return context };
+    // It may sleep for a rate limit, so its thread first leaves the pool.
+    if core.is_limited_in_pool() {
+        stand_in::call();
+    }
+    if let Some(filter) = context.options.filter.clone() {
+        let all = keyspace.version().runs().map(|run| run.tables.len()).sum::<usize>();
+        let info = CompactionInfo {
+            is_manual: pick.reason == Reason::Manual,
+            is_full: compaction.tables().count() == all,
+        };
         if let Some(own) =
             context.panics.call("the compaction filter", None, || filter.for_compaction(&info)).flatten()
         {
@@ -55,66 +124,56 @@ pub(super) fn run_pick(
             context.threads = 1;
         }
     }
-    let ended = || {
-        pick.choice.tables().map(|table| keyspace.estimates.dead(table, &context.expired).ended).sum::<u64>()
-    };
-    let ended_before = ended();
-    keyspace.work.compacting.fetch_add(1, Ordering::Relaxed);
-    let done = compaction::run(&context, &pick.choice);
-    let at_once = keyspace.work.compacting.fetch_sub(1, Ordering::Relaxed);
-    let done = match done {
-        Err(error) if leave_out_unreadable(core, keyspace, pick, &error) => return Err(error),
-        done => core.note_failure(done)?,
-    };
-    if let Some(what) = done.warning {
-        core.store.events.report(&what);
+    context
+}
+
+impl Job<'_> {
+    /// Runs one step, and installs its result. Returns the tables that it has written or moved.
+    pub(super) fn install(&mut self, step: &Choice) -> Result<Vec<AddedFile>> {
+        let Job { core, keyspace, reason, .. } = *self;
+        let ended_before = self.ended_in(step);
+        let Done { edit, outputs, report, warning } = match compaction::run(&self.context, step) {
+            Err(error) if leave_out_unreadable(core, keyspace, step, reason, &error) => return Err(error),
+            done => core.note_failure(done)?,
+        };
+        warning.inspect(|what| core.store.events.report(what));
+        let could_drop_ended = self.context.snapshots.is_empty() && self.ended_in(step) == ended_before;
+        let is_at_bottom =
+            matches!(step, Choice::Compact(compaction) if compaction.below(&keyspace.version()).is_empty());
+        if !edit.removed.is_empty() {
+            let _heirs = pass_credit_on(core, step, &outputs);
+            replace_tables(core, keyspace, edit)?;
+        }
+        if let Choice::Drop { .. } = step {
+            keyspace.estimates.note_drop();
+        }
+        self.note_survivors(step, &outputs, could_drop_ended && is_at_bottom);
+        note_installed(core, &report, outputs.len());
+        self.report.add(&report);
+        self.outputs.extend_from_slice(&outputs);
+        Ok(outputs)
     }
-    let (tables, report) = (done.edit.added.len(), done.report);
-    let is_held_back = |&oldest: &SeqNo| pick.choice.tables().any(|table| table.max_seqno > oldest);
-    // *Ended* entries are those that the fold drops at the bottom. The compaction could drop all of them if
-    // no snapshot needed one and no more entries ended during the compaction.
-    let could_drop_ended = context.snapshots.is_empty() && ended() == ended_before;
-    let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
-    let is_at_bottom = matches!(&pick.choice, Choice::Compact(compaction) if compaction.below(&keyspace.version()).is_empty());
-    if let Some(share) = report.overwrites {
-        keyspace.backlog.note_overwrites(share, report.bytes_read, &keyspace.version());
+
+    /// The number of entries of the inputs that the fold drops at the bottom.
+    fn ended_in(&self, step: &Choice) -> u64 {
+        step.tables().map(|table| self.keyspace.estimates.dead(table, &self.context.expired).ended).sum()
     }
-    let heirs = pass_credit_on(core, &pick.choice, &added);
-    let outputs = done.edit.added.clone();
-    replace_tables(core, keyspace, done.edit)?;
-    job.end(&outputs);
-    drop(outputs);
-    drop(heirs);
-    if let Choice::Drop { .. } = pick.choice {
-        keyspace.estimates.note_drop();
-    }
-    if let (Reason::Idle | Reason::FullDisk, Choice::Compact(compaction)) = (pick.reason, &pick.choice)
-        && compaction.cuts.borders.is_empty()
-        && !context.snapshots.first().is_some_and(is_held_back)
-    {
-        // Do not schedule another compaction for the droppable entries that remain. This compaction kept them
-        // although no snapshot needed them, so another compaction would keep them too.
-        let at_bottom = could_drop_ended && is_at_bottom;
-        for table in added {
-            let found = estimate(core, keyspace, &keyspace.version(), &table);
-            keyspace.estimates.note(&table, found.after_compaction(at_bottom));
+
+    /// After a compaction for space, no further one is scheduled for the droppable entries that remain. It
+    /// has kept them although no snapshot needed them, so another would keep them too.
+    fn note_survivors(&self, step: &Choice, outputs: &[AddedFile], could_drop_ended: bool) {
+        let Job { core, keyspace, .. } = *self;
+        let is_held_back = |&oldest: &SeqNo| step.tables().any(|table| table.max_seqno > oldest);
+        if let (Reason::Idle | Reason::FullDisk, Choice::Compact(compaction)) = (self.reason, step)
+            && compaction.cuts.borders.is_empty()
+            && !self.context.snapshots.first().is_some_and(is_held_back)
+        {
+            for AddedFile { meta, .. } in outputs {
+                let found = estimate(core, keyspace, &keyspace.version(), meta);
+                keyspace.estimates.note(meta, found.after_compaction(could_drop_ended));
+            }
         }
     }
-    let took = core.store.env.monotonic().saturating_sub(began + giving_way.slept() / threads as u32);
-    // Writers would never wait for these.
-    let is_only_for_scans = pick.reason == Reason::Seeks && pick.choice.bytes_out_of_l0() == 0;
-    if report.bytes_read > 0
-        && !is_only_for_scans
-        && !matches!(
-            pick.reason,
-            Reason::Manual | Reason::Outdated | Reason::OldKey | Reason::Rescue | Reason::ExpiredEntries
-        )
-    {
-        // Compactions that run side by side share their time.
-        keyspace.backlog.note_compaction(pick.choice.bytes_out_of_l0(), took / at_once as u32);
-    }
-    tell_compacted(core, keyspace, pick.choice.output_level(), tables, &report, began);
-    Ok(())
 }
 
 fn tell_begun<'a>(core: &'a Core, keyspace: &KeyspaceState, pick: &Pick) -> ToldJob<'a> {
@@ -133,28 +192,23 @@ fn tell_begun<'a>(core: &'a Core, keyspace: &KeyspaceState, pick: &Pick) -> Told
 
 /// Divides the credit of a compaction's oldest run among the `added` tables, which still cost scans a run.
 /// Returns their slots, which must live until a version has them.
-fn pass_credit_on(core: &Core, choice: &Choice, added: &[Arc<FileMeta>]) -> Vec<Arc<TableSlot>> {
+fn pass_credit_on(core: &Core, choice: &Choice, added: &[AddedFile]) -> Vec<Arc<TableSlot>> {
     let Choice::Compact(compaction) = choice else { return Vec::new() };
     let oldest = compaction.inputs.last().into_iter().flat_map(|run| &run.tables);
     let credit = oldest.map(|table| core.caches.tables.slot(table).credit()).fold(0, u64::saturating_add);
-    let tables = added.iter().filter(|table| credit > 0 && !table.is_value_table());
+    let tables = added.iter().map(|file| &file.meta).filter(|table| credit > 0 && !table.is_value_table());
     let heirs: Vec<_> = tables.map(|table| core.caches.tables.slot(table)).collect();
     heirs.iter().for_each(|heir| heir.add_credit(credit / heirs.len() as u64));
     heirs
 }
 
-/// What a compaction does between its entries. If it may sleep for a rate limit, its thread first leaves the
-/// pool.
+/// What a compaction does between its entries.
 fn between_entries<'a>(
     core: &'a Core,
     keyspace: &'a KeyspaceState,
-    pick: &Pick,
     giving_way: &'a GivingWay<'a>,
 ) -> impl Fn() -> Result<()> + 'a {
     let was_limited = core.is_limited_in_pool();
-    if was_limited && matches!(pick.choice, Choice::Compact(_)) {
-        stand_in::call();
-    }
     move || {
         giving_way.sleep_if_crowded();
         // It counts as one of the pool's, so it must begin anew.
@@ -165,8 +219,16 @@ fn between_entries<'a>(
     }
 }
 
-/// Tells counters, writers and listeners that a compaction has installed `tables` tables.
-pub(super) fn tell_compacted(
+/// Tells counters and writers that a step of a compaction has installed `tables` tables.
+pub(super) fn note_installed(core: &Core, report: &Report, tables: usize) {
+    core.store.disk.note_fit();
+    core.note_tables();
+    count(core, report, tables);
+    core.committer.backpressure.progress.signal();
+}
+
+/// Tells counters, writers and listeners that a compaction has ended, with `tables` new tables.
+pub(super) fn tell_ended(
     core: &Core,
     keyspace: &KeyspaceState,
     output_level: usize,
@@ -174,10 +236,8 @@ pub(super) fn tell_compacted(
     report: &Report,
     began: Duration,
 ) {
-    core.store.health.full_disk.note_fit();
-    core.note_tables();
     keyspace.work.compactions.fetch_add(1, Ordering::Relaxed);
-    count(core, report, tables);
+    core.store.metrics.write.compactions.add(1);
     core.remove_obsolete();
     core.replenish(0);
     core.committer.backpressure.progress.signal();
@@ -196,25 +256,16 @@ pub(super) fn tell_compacted(
 /// up.
 pub(super) fn serve_others(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
     interrupts::check(keyspace)?;
-    serve_log(core)?;
+    core.committer.prepare_next_segment()?;
     if !core.committer.workers.flushes_are_apart() && core.committer.backpressure.sealed_bytes() > 0 {
         flush_pending(core)?;
     }
     Ok(())
 }
 
-/// Begins the next segment of the log, before a writer has to.
-pub(super) fn serve_log(core: &Core) -> Result<()> {
-    if core.committer.log.wants_rotation.load(Ordering::Relaxed) {
-        core.committer.rotate_early()?;
-    }
-    Ok(())
-}
-
-/// Adds a compaction that has added `tables` tables to the store's counters.
+/// Adds a step that has added `tables` tables to the store's counters.
 fn count(core: &Core, report: &Report, tables: usize) {
     let metrics = &core.store.metrics.write;
-    metrics.compactions.add(1);
     metrics.expired.add(report.fate.expired);
     metrics.compaction_bytes.add(report.bytes_written);
     metrics.compaction_read_bytes.add(report.bytes_read);
@@ -227,8 +278,13 @@ fn count(core: &Core, report: &Report, tables: usize) {
 /// the table out of further compactions. So also after a rescue, and for any attached table that cannot be
 /// read: nothing may have read it before, and it says nothing about the health of the disk. Returns whether
 /// it left a table out.
-fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, pick: &Pick, error: &Error) -> bool {
-    let choice = &pick.choice;
+fn leave_out_unreadable(
+    core: &Core,
+    keyspace: &KeyspaceState,
+    choice: &Choice,
+    reason: Reason,
+    error: &Error,
+) -> bool {
     let is_at = |number: u64, path: Option<&Path>| Some(&*core.caches.tables.path(number)) == path;
     let unread =
         if let Error::Unsupported { path, .. } = error { Some(&**path) } else { error.damaged_table() };
@@ -236,7 +292,7 @@ fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, pick: &Pick, erro
     let mut read = choice.tables().flat_map(|table| table.pointers.tables().chain([table.number]));
     let damaged = read
         .find(|&number| is_at(number, error.damaged_table()))
-        .filter(|_| keyspace.options().keep_unreadable || pick.reason == Reason::Rescue);
+        .filter(|_| keyspace.options().keep_unreadable || reason == Reason::Rescue);
     let Some(number) = damaged.or(attached.map(|table| table.number)) else { return false };
     for DataFile::Table(meta) in keyspace.version().files() {
         if Some(meta.number) == damaged {

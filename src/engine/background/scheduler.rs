@@ -4,7 +4,7 @@
 use super::estimates::expects_runs;
 use super::pick_context::with_pick_context;
 use super::replace_damaged::replace_damaged;
-use super::slices::{is_crowded, run_within_space};
+use super::room::run_within_space;
 use super::{fifo, interrupts, outdated};
 use crate::compaction::{self, Choice, Pick, PickContext, Reason, Region};
 use crate::error::{Error, Result};
@@ -61,7 +61,7 @@ pub(crate) fn compact_once(core: &Core, duty: Duty) -> Result<bool> {
         core,
         duty,
         expects_runs: keyspaces.iter().any(|keyspace| expects_runs(core, keyspace)),
-        has_room: duty != Duty::Compaction || !is_crowded(core),
+        has_room: duty != Duty::Compaction || core.space().is_none_or(|space| !space.is_crowded()),
         may_rewrite: !keyspaces.iter().any(|keyspace| keyspace.old_tables.is_paused(now)),
     };
     let mut ranked: Vec<_> =
@@ -105,7 +105,7 @@ impl Scheduler<'_> {
         let alone = |work| running.is_empty().then_some(work);
         // While the disk is full, compactions go first, because they may free space.
         if let Some(number) = given_up
-            && !self.core.store.health.full_disk.is_full()
+            && !self.core.store.disk.is_full()
         {
             return alone(Work::ReplaceDamaged(number));
         }
@@ -178,7 +178,7 @@ impl Scheduler<'_> {
             Work::ReplaceDamaged(number) => replace_damaged(core, keyspace, number),
             Work::KeepLimit => keep_limit(core, keyspace),
             Work::Compact(pick) if pick.reason == Reason::Outdated => {
-                outdated::rewrite(core, keyspace, &pick).map(|()| true)
+                outdated::rewrite(core, keyspace, pick).map(|()| true)
             }
             Work::Compact(pick) => {
                 bytes += pick.choice.tables().map(|table| table.size).sum::<u64>();
@@ -224,7 +224,7 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
     if keyspace.is_dropped() || fifo::excess(keyspace).is_none() {
         return Ok(false);
     }
-    if core.store.health.full_disk.is_full() {
+    if core.store.disk.is_full() {
         fifo::measure(core, keyspace)?;
     }
     let next = || with_pick_context(core, keyspace, compaction::picker::fifo::towards_limit);

@@ -1,12 +1,11 @@
 //! The order of background work. Threads and waiting writers do it one step at a time.
 
-use super::estimates::{estimate_idle, is_idle};
+use super::estimates::{estimate_idle, expects_runs};
 use super::flush::flush_pending;
 use super::prefix_filters::build_prefix_filters;
 use super::purge::purge_due;
 use super::reclaim::{drop_dead_tables, reclaim_wanted};
 use super::removed_log::save_removed_log;
-use super::run::serve_log;
 use super::scheduler::compact_once;
 use super::space::{seal_expired, seal_for_space};
 use crate::error::Result;
@@ -33,8 +32,9 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
     }
     core.store.health.check_writable()?;
     core.share_memory(false);
-    core.committer.rotate_early()?;
-    if core.store.health.full_disk.is_paused(core.store.env.monotonic()) {
+    core.committer.prepare_next_segment()?;
+    core.committer.spare.clear();
+    if core.store.disk.is_paused() {
         return Ok(false);
     }
     // A busy keyspace may always have a flush pending.
@@ -52,7 +52,7 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
 pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
     core.store.health.check_writable()?;
     // The thread that flushes may be busy.
-    serve_log(core)?;
+    core.committer.prepare_next_segment()?;
     core.committer.trim_closed_segments();
     for keyspace in core.all_keyspaces() {
         match ttl::follow_clock(core, &keyspace) {
@@ -62,7 +62,7 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
         }
     }
     reclaim_wanted(core)?;
-    let is_paused = || core.store.health.full_disk.is_paused(core.store.env.monotonic());
+    let is_paused = || core.store.disk.is_paused();
     if is_paused() {
         drop_dead_tables(core)?;
         if !is_paused() {
@@ -76,13 +76,12 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
             return Ok(true);
         }
     }
+    if !core.all_keyspaces().iter().any(|keyspace| expects_runs(core, keyspace)) {
+        core.committer.spare.release();
+    }
     core.share_memory(true);
     core.remove_obsolete();
-    if core.all_keyspaces().iter().all(|keyspace| is_idle(core, keyspace)) {
-        core.rest_reserve();
-    } else {
-        core.replenish(0);
-    }
+    core.replenish(0);
     Ok(false)
 }
 

@@ -1,5 +1,6 @@
 //! [`Threads`]: the background threads of a store, and the loop that each of them runs.
 
+use super::admission::renew_allowance;
 use super::purge::is_purged;
 use super::scrub::scrub_step;
 use super::steps::{compact_step, flush_step, step};
@@ -63,7 +64,7 @@ impl Threads {
                 run(core, duty, || others.call_once(|| all.start_others(core, niceness(duty))))
             })?;
         }
-        self.spawn(core, "esker-sync", |core| core.committer.run_sync_thread())
+        self.spawn(core, "esker-sync", |core| core.committer.run_sync_thread(|| renew_allowance(core)))
     }
 
     fn start_others(&self, core: &Arc<Core>, own_niceness: u8) {
@@ -207,6 +208,6 @@ fn is_timed(core: &Core, duty: Duty) -> bool {
         |one: &Arc<KeyspaceState>| one.ttl_buckets.has_ttl() || (duty != Duty::Flush && is_purged(one));
     duty == Duty::Sync
         || core.store.health.is_short()
-        || core.store.health.full_disk.is_full()
+        || core.store.disk.is_full()
         || core.all_keyspaces().iter().any(expires)
 }

@@ -32,9 +32,6 @@ const VALUE_SAMPLES: u64 = 256;
 /// Long values are looked for only if they are at least 1/`WORTH` of the older runs.
 const WORTH: u64 = 10;
 
-/// What a delete takes in a table, beside its key.
-pub(crate) const DELETE_BYTES: u64 = 8;
-
 /// What compactions of a table would free, once no snapshot needs it. All 0 until the table is estimated.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Dead {

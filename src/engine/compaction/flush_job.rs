@@ -1,12 +1,12 @@
 //! Writes sealed memtables as a run of L0.
 
-use super::JobContext;
 use super::collapse::{Collapse, Stripes};
 use super::dead_space::share_found;
 use super::input::InputMerger;
 use super::older::OlderTables;
 use super::output::Outputs;
 use super::split::Splitter;
+use super::{JobContext, may_clip};
 use crate::Result;
 use crate::manifest::AddedFile;
 use crate::memtable::Memtable;
@@ -26,6 +26,13 @@ const MIN_SPACING: u64 = 256;
 /// and must be joined later.
 const PARTS_A_TABLE: u64 = 4;
 
+/// A compaction frees a table only when it has passed all of its keys. So a flush that will be compacted ends
+/// a table at 1/`KEYSPACE_SHARE` of the keyspace, but not before 1/`MEMORY_SHARE` of its memory, or
+/// `MIN_BYTES`.
+const KEYSPACE_SHARE: u64 = 64;
+const MEMORY_SHARE: u64 = 10;
+const MIN_BYTES: u64 = 1 << 20;
+
 /// What a flush has written.
 pub(crate) struct Flushed {
     pub(crate) added: Vec<AddedFile>,
@@ -34,11 +41,11 @@ pub(crate) struct Flushed {
     pub(crate) overwrites: Option<f64>,
 }
 
-/// Merges sealed memtables of a keyspace into a run of L0, with a table for each thread, and value tables for
-/// long values. Those of `segments` may become value tables. Makes more tables if there are very many range
-/// tombstones, and none if no entry is left. The run's id is the lowest number of its tables. The memtables
-/// may come in any order. Before it adds the tables to the MANIFEST, the caller must sync the directory and
-/// each returned `UnsyncedTable`.
+/// Merges sealed memtables of a keyspace into a run of L0, with at least a table for each thread, and value
+/// tables for long values. Those of `segments` may become value tables. Makes more tables if there are very
+/// many range tombstones, and none if no entry is left. The run's id is the lowest number of its tables. The
+/// memtables may come in any order. Before it adds the tables to the MANIFEST, the caller must sync the
+/// directory and each returned `UnsyncedTable`.
 ///
 /// The fold and the merge operator combine versions of a key unless a snapshot lies between them. The
 /// compaction filter is not applied. Deletes are kept if older tables may hold their keys. That is checked
@@ -61,6 +68,7 @@ pub(crate) fn flush(
         memtables,
         tombstones: Fragments::seen_by(ranges, stripes.readers()),
         segments: Mutex::new(segments),
+        table_bytes: table_bytes(context, memtables),
         // An odd spacing does not keep step with pairs of entries.
         spacing: (memtables.iter().map(|memtable| memtable.entries()).sum::<u64>() / SAMPLES) | 1,
     };
@@ -95,6 +103,22 @@ fn borders<'m>(context: &JobContext<'_>, memtables: &'m [Arc<Memtable>]) -> Vec<
     }
 }
 
+/// The size at which its tables end. Those that overlap nothing may never be compacted, and have no limit.
+fn table_bytes(context: &JobContext<'_>, memtables: &[Arc<Memtable>]) -> u64 {
+    let version = context.set.version(context.keyspace).unwrap_or_default();
+    let overlaps = |memtable: &Arc<Memtable>| {
+        let (mut first, mut last) = (memtable.cursor(), memtable.cursor());
+        first.first()
+            && last.last()
+            && version.runs().any(|run| !run.indexes_in(first.key(), last.key()).is_empty())
+    };
+    if !may_clip(&context.record, &context.options) || !memtables.iter().any(overlaps) {
+        return u64::MAX;
+    }
+    let memory: u64 = memtables.iter().map(|memtable| memtable.bytes_used() as u64).sum();
+    (version.totals().bytes / KEYSPACE_SHARE).max(memory / MEMORY_SHARE).max(MIN_BYTES)
+}
+
 /// What the parts of a flush share.
 struct Flush<'a> {
     context: &'a JobContext<'a>,
@@ -102,6 +126,7 @@ struct Flush<'a> {
     tombstones: Fragments,
     /// A flush with segments has only one part, which takes them.
     segments: Mutex<Vec<ValueSegment>>,
+    table_bytes: u64,
     /// The number of entries from one sample to the next.
     spacing: u64,
 }
@@ -152,11 +177,17 @@ impl<'a> Flush<'a> {
                 .for_job(context);
         collapse.in_tables = Some(&*context.in_tables);
         let segments = std::mem::take(&mut *std_lock(&self.segments));
-        let outputs = Outputs::new(context, 0, None, Splitter::never(), collapse.surviving_tombstones())?
-            .for_entries_that(|| has_expiring)?
-            .above(runs.map(|run| run.tables.totals()))
-            .adopting(segments, memtables)?
-            .without_syncs();
+        let outputs = Outputs::new(
+            context,
+            0,
+            None,
+            Splitter::by_size(self.table_bytes),
+            collapse.surviving_tombstones(),
+        )?
+        .for_entries_that(|| has_expiring)?
+        .above(runs.map(|run| run.tables.totals()))
+        .adopting(segments, memtables)?
+        .without_syncs();
         Ok((collapse, outputs))
     }
 }

@@ -1,6 +1,6 @@
 //! Runs what a picker chose. Moves and drops only edit the MANIFEST. A compaction is divided into
 //! [subcompactions](Subcompaction) by key, one for each of its threads. One edit installs the tables of all
-//! subcompactions.
+//! subcompactions. The compaction may be one [step](super::steps) of a larger one.
 
 use super::borders::subcompaction_borders;
 use super::collapse::Stripes;
@@ -41,7 +41,9 @@ pub(crate) fn run(context: &JobContext<'_>, choice: &Choice) -> Result<Done> {
             Attempt::Rejected(reason) => return Err(Error::corruption(context.dir, 0, reason)),
         };
     }
-    Ok(Done { edit: choice.edit(context.keyspace, written), report, warning })
+    let edit = choice.edit(context.keyspace, written.clone());
+    let outputs = if let Choice::Move { .. } = choice { edit.added.clone() } else { written };
+    Ok(Done { edit, outputs, report, warning })
 }
 
 fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated: bool) -> Result<Attempt> {
@@ -49,38 +51,36 @@ fn run_compaction(context: &JobContext<'_>, compaction: &Compaction, is_repeated
         &input_tombstones(context, compaction, &Stripes::new(&context.snapshots, context.visible))?;
     let has_pointers = compaction.tables().any(|table| !table.pointers.is_empty());
     let values = has_pointers.then(|| context.old_values(compaction)).transpose()?;
-    let borders = subcompaction_borders(
-        context.tables,
-        compaction,
-        context.threads.min(compaction.max_subcompactions()),
-    );
+    // A step has the size for its threads.
+    let most = if compaction.end.is_some() { usize::MAX } else { compaction.max_subcompactions() };
+    let borders = subcompaction_borders(context.tables, compaction, context.threads.min(most));
     let subcompaction = |index: usize| Subcompaction {
         context,
         compaction,
         tombstones,
-        start: borders[..index].last().map_or(&[], Vec::as_slice),
-        end: borders.get(index).map(Vec::as_slice),
+        start: borders[..index].last().unwrap_or(&compaction.start),
+        end: borders.get(index).or(compaction.end.as_ref()).map(Vec::as_slice),
         values: values.as_ref(),
     };
     let subcompactions: Vec<_> = (0..=borders.len()).map(subcompaction).collect();
     let (mut files, mut collected, mut all_samples) = (context.new_files(), Vec::new(), Vec::new());
-    let mut all = Report { bytes_read: compaction.bytes(), ..Report::default() };
+    let mut all = Report::default();
     for Outcome { written, report, samples } in
         side_by_side(context.env.background(), "esker-compact", &subcompactions, Subcompaction::run)?
     {
         files.append(written.files);
         collected.extend(written.collected);
         all_samples.extend(samples);
-        all.blocks_copied += report.blocks_copied;
-        all.fate.read += report.fate.read;
-        all.fate.expired += report.fate.expired;
+        all.add(&report);
     }
     if let Some(reason) = reason_to_reject(context, compaction, &collected, is_repeated)? {
         return Ok(Attempt::Rejected(reason));
     }
     let (added, bytes_written) = files.hand_over_durably()?;
     let overwrites = overwrites(context, compaction, &all_samples);
-    Ok(Attempt::Accepted(added, Report { bytes_written, overwrites, ..all }))
+    let passed = compaction.passed_by(&added);
+    let (bytes_read, bytes_out_of_l0) = (passed.bytes(), Choice::Compact(passed).bytes_out_of_l0());
+    Ok(Attempt::Accepted(added, Report { bytes_read, bytes_out_of_l0, bytes_written, overwrites, ..all }))
 }
 
 /// The share of `samples` that older runs have too. `None` unless the compaction takes new entries from L0

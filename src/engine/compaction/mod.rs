@@ -19,6 +19,7 @@
 //! | [`collapse`] | decides which versions survive, and calls the hooks |
 //! | [`dead_space`] | estimates what a compaction would free |
 //! | [`trim`] | removes the oldest entries from tables, for a FIFO limit |
+//! | [`steps`] | divides a compaction into short steps |
 //! | [`split`] | decides where one output table ends and the next begins |
 //!
 //! The caller must ensure:
@@ -42,6 +43,7 @@ pub(crate) mod picker;
 mod rate;
 mod spill;
 pub(crate) mod split;
+mod steps;
 mod subcompaction;
 mod trim;
 
@@ -63,6 +65,7 @@ pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, Region, p
 pub use rate::RateLimit;
 pub(crate) use spill::{Spill, merge_spills};
 pub(crate) use split::{Cuts, Splitter};
+pub(crate) use steps::Steps;
 pub(crate) use trim::Trim;
 
 use crate::Result;
@@ -188,6 +191,8 @@ impl JobContext<'_> {
 pub(crate) struct Done {
     /// The edit for the MANIFEST.
     pub(crate) edit: KeyspaceEdit,
+    /// The tables that it has written or moved.
+    pub(crate) outputs: Vec<AddedFile>,
     pub(crate) report: Report,
     /// What was wrong with the first attempt, if the job was repeated.
     pub(crate) warning: Option<String>,
@@ -196,8 +201,10 @@ pub(crate) struct Done {
 /// Counters of a job. All are zero for moves and drops.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Report {
-    /// The size of the inputs.
+    /// The size of the inputs that it has passed.
     pub(crate) bytes_read: u64,
+    /// See [`Choice::bytes_out_of_l0`].
+    pub(crate) bytes_out_of_l0: u64,
     /// The size of the outputs.
     pub(crate) bytes_written: u64,
     /// Blocks that were copied without decoding.
@@ -206,4 +213,26 @@ pub(crate) struct Report {
     pub(crate) fate: Fate,
     /// The share of the entries that hide one in an older run, if the compaction has measured it.
     pub(crate) overwrites: Option<f64>,
+}
+
+impl Report {
+    /// Adds the counters of another part of the job.
+    pub(crate) fn add(&mut self, part: &Report) {
+        let weight = part.fate.read as f64 / (self.fate.read + part.fate.read).max(1) as f64;
+        let both = self.overwrites.zip(part.overwrites).map(|(before, new)| before + (new - before) * weight);
+        self.overwrites = both.or(self.overwrites).or(part.overwrites);
+        self.bytes_read += part.bytes_read;
+        self.bytes_out_of_l0 += part.bytes_out_of_l0;
+        self.bytes_written += part.bytes_written;
+        self.blocks_copied += part.blocks_copied;
+        self.fate.read += part.fate.read;
+        self.fate.expired += part.fate.expired;
+    }
+}
+
+/// Whether the [steps](Steps) of a compaction may clip the tables of a keyspace. What a collector has stored
+/// is true only of a whole table, and FIFO weighs and drops whole files.
+pub(crate) fn may_clip(record: &KeyspaceRecord, options: &KeyspaceOptions) -> bool {
+    let is_fifo = matches!(options.compaction, CompactionStrategy::Fifo { .. });
+    record.collector.is_none() && options.collector.is_none() && !is_fifo
 }

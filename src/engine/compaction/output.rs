@@ -57,6 +57,8 @@ pub(crate) struct Outputs<'a> {
     last_key: Vec<u8>,
     /// Set for ingested tables. Their entries are newer than every write up to this sequence number.
     ingested_after: Option<SeqNo>,
+    /// Set for the tables of a step: the property that names its inputs.
+    clipped: Option<(String, Vec<u8>)>,
     /// The value table for the current table. `None` if long values stay in the tables.
     new_values: Option<NewValues<'a>>,
     old_values: Option<&'a OldValues>,
@@ -111,6 +113,7 @@ impl<'a> Outputs<'a> {
             start: None,
             last_key: Vec::new(),
             ingested_after: None,
+            clipped: None,
             new_values: context.new_values(),
             old_values: None,
             files: context.new_files(),
@@ -152,7 +155,7 @@ impl<'a> Outputs<'a> {
         Ok(self)
     }
 
-    /// Leaves the sync of the first table to the caller of [`finish_unsynced`](Self::finish_unsynced).
+    /// Leaves the syncs of the first tables to the caller of [`finish_unsynced`](Self::finish_unsynced).
     pub(crate) fn without_syncs(mut self) -> Outputs<'a> {
         self.files.unsynced = Some(Vec::new());
         self
@@ -180,6 +183,11 @@ impl<'a> Outputs<'a> {
     /// Marks the tables as ingested: their entries are newer than everything that is visible now.
     pub(crate) fn mark_ingested(&mut self) {
         self.ingested_after = Some(self.context.visible);
+    }
+
+    /// Marks the tables as those of a step that clips these inputs.
+    pub(super) fn mark_clipping(&mut self, inputs: impl Iterator<Item = u64>) {
+        self.clipped = Some(Stamp::encode_clipped(inputs));
     }
 
     /// Whether the tables can take operands and expiries.
@@ -336,6 +344,7 @@ impl<'a> Outputs<'a> {
             collected.push(layout::of_table(&self.context.options, self.level));
         }
         collected.extend(Stamp::encode_ages(&self.context.ages.up_to(open.newest)));
+        collected.extend(self.clipped.clone());
         collected.extend(self.ingested_after.map(Stamp::encode_ingested));
         collected.extend(open.expiring.collected().into_iter().chain(open.pointers.collected()));
         if let (Some(collector), Some(factory)) = (open.collector.take(), &self.context.options.collector) {

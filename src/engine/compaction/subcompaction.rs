@@ -61,6 +61,9 @@ impl<'a> Subcompaction<'a> {
                 .for_entries_that(|| compaction.tables().any(|table| table.half_expired_at.is_some()))?
                 .for_pointers_of(compaction.tables(), values)?
                 .above(sizes_below.into_iter());
+        if compaction.end.is_some() {
+            outputs.mark_clipping(compaction.tables().map(|table| table.number));
+        }
         let (report, samples) = self.pass_on(&mut collapse, &mut outputs)?;
         Ok(Outcome { written: outputs.finish_subcompaction()?, report, samples })
     }

@@ -4,11 +4,10 @@
 //!   Even if a later write or sync succeeds, the data of the failed one may be lost.
 //! - The log or the MANIFEST met a [shortage](Error::is_shortage), such as a full disk: the store is
 //!   read-only until that is over, and then resumes. No write that needs unwritten data was acknowledged.
-//! - A flush or a compaction met a shortage: the store stays writable, and they pause. See [`FullDisk`].
+//! - A flush or a compaction met a shortage: the store stays writable, and they pause. See [`crate::space`].
 //! - Background work failed for another reason, for example because of a damaged table: the store is
 //!   read-only until it is opened again.
 
-use super::full_disk::FullDisk;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::sync::{AtomicU8, Mutex, Ordering, lock};
@@ -25,7 +24,6 @@ pub(crate) struct Health {
     state: AtomicU8,
     pub(crate) origin: Origin,
     reason: Mutex<String>,
-    pub(crate) full_disk: FullDisk,
 }
 
 impl Health {
@@ -39,12 +37,7 @@ impl Health {
 
     fn new(state: u8, reason: &str) -> Health {
         let reason = Mutex::new(reason.to_owned());
-        Health {
-            state: AtomicU8::new(state),
-            origin: Origin::default(),
-            reason,
-            full_disk: FullDisk::default(),
-        }
+        Health { state: AtomicU8::new(state), origin: Origin::default(), reason }
     }
 
     /// # Errors

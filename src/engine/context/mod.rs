@@ -1,9 +1,7 @@
 //! What all parts of an open store share, and whether the store accepts writes.
 
-mod full_disk;
 mod health;
 mod store_context;
 
-pub(crate) use full_disk::Retry;
 pub(crate) use health::Health;
 pub(crate) use store_context::StoreContext;

@@ -6,6 +6,7 @@ use crate::event::Events;
 use crate::fs::Env;
 use crate::manifest::VersionSet;
 use crate::metrics::Metrics;
+use crate::space::Disk;
 use crate::wal::{Follower, LogFiles};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub(crate) struct StoreContext {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) events: Events,
     pub(crate) health: Arc<Health>,
+    pub(crate) disk: Arc<Disk>,
 }
 
 impl StoreContext {

@@ -99,12 +99,28 @@ const WRITTEN_AT_ONCE: usize = 1 << 20;
 #[cfg(unix)]
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
+/// The size of a page of most machines.
+#[cfg(unix)]
+const PAGE: usize = 4 << 10;
+
 /// Writes zeros from `from` to `end`.
 #[cfg(unix)]
 pub(super) fn write_zeros(file: &File, from: u64, end: u64) -> io::Result<()> {
-    (from..end).step_by(ZEROS.len()).try_for_each(|at| {
-        let len = (end - at).min(ZEROS.len() as u64) as usize;
-        write_at(file, &ZEROS[..len], at)
+    write_repeated(file, &ZEROS, from, end)
+}
+
+/// The same for a log that is synced often. Linux would keep the zeros of a longer write in one large folio,
+/// and charge the process all of that for each short record.
+#[cfg(unix)]
+pub(super) fn write_zero_pages(file: &File, from: u64, end: u64) -> io::Result<()> {
+    write_repeated(file, &ZEROS[..PAGE], from, end)
+}
+
+#[cfg(unix)]
+fn write_repeated(file: &File, bytes: &[u8], from: u64, end: u64) -> io::Result<()> {
+    (from..end).step_by(bytes.len()).try_for_each(|at| {
+        let len = (end - at).min(bytes.len() as u64) as usize;
+        write_at(file, &bytes[..len], at)
     })
 }
 
@@ -150,7 +166,7 @@ impl WritableFile for LocalFile {
     // after a write would also have to journal that the space is now in use.
     #[cfg(unix)]
     fn reserve(&self, from: u64, end: u64) -> io::Result<()> {
-        write_zeros(&self.file, from, end)
+        write_zero_pages(&self.file, from, end)
     }
 
     fn take_back(&self, end: u64) -> io::Result<()> {

@@ -31,7 +31,7 @@
 
 #![allow(unsafe_code)]
 
-use super::local_file::write_zeros;
+use super::local_file::{write_zero_pages, write_zeros};
 use super::ready_pages::{LONG_RECORD, STRETCH};
 use super::{ReadyPages, WritableFile};
 use crate::sync::{std_lock, std_try_lock};
@@ -319,7 +319,7 @@ impl WritableFile for MappedLog {
         let _beyond = std_lock(&self.beyond);
         let end = &mut *std_lock(&self.end);
         let from = from.max(end.room_end);
-        write_zeros(&self.file, from, to)?;
+        write_zero_pages(&self.file, from, to)?;
         end.room_end = end.room_end.max(to);
         Ok(())
     }

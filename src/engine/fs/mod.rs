@@ -16,7 +16,6 @@ pub(crate) mod foreign;
 mod held_file;
 mod interrupted;
 mod lazy_file;
-mod lending;
 mod local;
 mod local_file;
 mod lock;
@@ -29,7 +28,6 @@ pub(crate) mod no_wait;
 mod positioned;
 mod quota;
 mod ready_pages;
-mod reserve_file;
 #[cfg(any(test, feature = "testing"))]
 #[cfg_attr(
     not(feature = "testing"),
@@ -42,11 +40,9 @@ pub(crate) use eviction::{Evictable, Permit};
 pub(crate) use held_file::{HeldFile, Hold};
 pub(crate) use interrupted::again_if_interrupted;
 pub(crate) use lazy_file::{LazyFile, Opened};
-pub(crate) use lending::LendingEnv;
 pub use local::LocalEnv;
 pub use quota::TableQuota;
 pub(crate) use ready_pages::{LONG_RECORD, ReadyPages, STRETCH};
-pub(crate) use reserve_file::{MIN_FLOOR, MIN_PIECE, ReserveFile};
 pub(crate) use system::is_of_damage;
 
 use crate::error::{Error, Result};

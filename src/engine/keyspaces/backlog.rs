@@ -1,12 +1,12 @@
 //! [`Backlog`]: how far the background work of a keyspace is behind.
 
-use super::pace::{Limits, Pace, Pressure, pace};
+use super::pace::{Limits, Pace, Pressure, max_dead, pace};
 use crate::error::Error;
 use crate::manifest::Version;
 use crate::options::CompactionStrategy;
 use crate::sync::std_lock;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// How far the compactions of one keyspace are behind, and how fast they and its flushes have been lately.
@@ -21,6 +21,13 @@ pub(crate) struct Backlog {
     stuck_runs: AtomicU64,
     /// The most runs that a level below L0 has.
     level_runs: AtomicU64,
+    /// Estimates of the bytes in the levels that newer entries hide, and of the others.
+    dead_bytes: AtomicU64,
+    live_bytes: AtomicU64,
+    /// Whether the strategy is leveled. The others allow more dead bytes.
+    is_leveled: AtomicBool,
+    /// How many compactions are running.
+    pub(crate) compacting: AtomicUsize,
     /// The speed of flushes, in memtable bytes per second. 0 before the first flush.
     flush_rate: AtomicU64,
     /// How fast compactions move data out of L0, in memtable bytes per second (table bytes times
@@ -72,6 +79,11 @@ impl Ratio {
     }
 }
 
+/// The size of all runs but the oldest.
+fn upper_bytes(version: &Version) -> u64 {
+    version.totals().bytes - version.runs().last().map_or(0, |oldest| oldest.bytes())
+}
+
 impl Backlog {
     pub(crate) fn new(version: &Version, strategy: &CompactionStrategy) -> Backlog {
         let backlog = Backlog::default();
@@ -82,6 +94,7 @@ impl Backlog {
 
     /// Switches to the limits of `strategy`.
     pub(crate) fn change_strategy(&self, strategy: &CompactionStrategy) {
+        self.is_leveled.store(matches!(strategy, CompactionStrategy::Leveled { .. }), Ordering::Relaxed);
         let Limits { l0_runs, level_runs } = Limits::of(strategy);
         let numbers = [l0_runs.0, l0_runs.1, level_runs.0, level_runs.1];
         self.limits.iter().zip(numbers).for_each(|(limit, number)| limit.store(number, Ordering::Relaxed));
@@ -100,6 +113,19 @@ impl Backlog {
             || self.level_runs.load(Ordering::Relaxed) >= level_runs.0
     }
 
+    /// The dead bytes count only while a compaction runs. Otherwise writers could wait for one that does not
+    /// come: a snapshot, damage or a pause may be in its way.
+    #[inline]
+    fn dead_bytes(&self) -> u64 {
+        let counts = self.compacting.load(Ordering::Relaxed) > 0 && self.is_leveled.load(Ordering::Relaxed);
+        if counts { self.dead_bytes.load(Ordering::Relaxed) } else { 0 }
+    }
+
+    /// Whether dead bytes slow writers.
+    pub(crate) fn has_much_dead(&self) -> bool {
+        self.dead_bytes() > max_dead(self.live_bytes.load(Ordering::Relaxed))
+    }
+
     /// Whether L0 has two thirds of the runs that slow writers.
     pub(crate) fn nearly_slows_writers(&self) -> bool {
         self.l0_runs.load(Ordering::Relaxed) >= self.limits().l0_runs.0 / 3 * 2 || self.slows_writers()
@@ -115,6 +141,8 @@ impl Backlog {
                 .load(Ordering::Relaxed)
                 .saturating_sub(self.stuck_runs.load(Ordering::Relaxed)),
             level_runs: self.level_runs.load(Ordering::Relaxed),
+            dead_bytes: self.dead_bytes(),
+            live_bytes: self.live_bytes.load(Ordering::Relaxed),
             flush_rate: self.flush_rate.load(Ordering::Relaxed),
             compaction_rate: self.compaction_rate.load(Ordering::Relaxed),
             sealed_bytes,
@@ -137,6 +165,9 @@ impl Backlog {
         self.l0_runs.store(runs, Ordering::Relaxed);
         let most = version.levels[1..].iter().map(|level| level.runs.len()).max().unwrap_or(0);
         self.level_runs.store(most as u64, Ordering::Relaxed);
+        let dead = (self.overwrites().unwrap_or(0.0) * upper_bytes(version) as f64) as u64;
+        self.dead_bytes.store(dead, Ordering::Relaxed);
+        self.live_bytes.store(version.totals().bytes.saturating_sub(dead), Ordering::Relaxed);
     }
 
     /// The share of the entries above the oldest run that hide an older one. `None` until a flush or a
@@ -148,8 +179,7 @@ impl Backlog {
     /// Takes that share for `bytes` of new tables, which weigh against the upper runs of `version`. So a few
     /// overwrites after a load do not make all of it look dead.
     pub(crate) fn note_overwrites(&self, share: f64, bytes: u64, version: &Version) {
-        let upper = version.totals().bytes - version.runs().last().map_or(0, |oldest| oldest.bytes());
-        let weight = bytes as f64 / (upper + bytes).max(1) as f64;
+        let weight = bytes as f64 / (upper_bytes(version) + bytes).max(1) as f64;
         let overwrites = &mut std_lock(&self.measured).overwrites;
         *overwrites = Some(overwrites.map_or(share, |before| before + (share - before) * weight));
     }

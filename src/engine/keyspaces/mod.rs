@@ -22,5 +22,5 @@ pub(crate) use backlog::Memtables;
 pub(crate) use estimates::Estimate;
 pub(crate) use map::{KeyspaceMap, Keyspaces};
 pub(crate) use min_end::len_after;
-pub(crate) use pace::Pace;
+pub(crate) use pace::{Pace, is_debt};
 pub(crate) use state::{KeyspaceState, Sealed};

@@ -14,8 +14,15 @@ const MAX_NANOS_PER_BYTE: u64 = 1000;
 /// writers long.
 const SLOWEST: f64 = 5.0;
 
+/// How far a measure that never stops writers gets towards its hard limit.
+const NEARLY_ALL: f64 = 0.99;
+
 /// The assumed speed of flushes until it is measured, in bytes a second.
 const ASSUMED_RATE: u64 = 64 << 20;
+
+/// Dead bytes slow writers from as many as there are live ones, or from this many. At half as many more,
+/// writers are [`SLOWEST`]. A compaction is due by then: see the cost model.
+const MIN_DEAD: u64 = 32 << 20;
 
 /// The soft and the hard limits of one compaction strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +85,8 @@ pub(super) struct Pressure {
     // The values of one keyspace, from its `Backlog`.
     pub(super) l0_runs: u64,
     pub(super) level_runs: u64,
+    pub(super) dead_bytes: u64,
+    pub(super) live_bytes: u64,
     pub(super) flush_rate: u64,
     pub(super) compaction_rate: u64,
     // The values of the whole store.
@@ -85,6 +94,20 @@ pub(super) struct Pressure {
     pub(super) sealed_limit: u64,
     pub(super) active_bytes: u64,
     pub(super) active_limit: u64,
+}
+
+/// The reasons for which a keyspace's own compactions slow its writers.
+const DEBTS: [&str; 3] =
+    ["L0 has too many runs", "compaction is too far behind", "too much data is overwritten"];
+
+/// Whether the reason of a pace concerns only one keyspace.
+pub(crate) fn is_debt(why: &str) -> bool {
+    DEBTS.contains(&why)
+}
+
+/// The dead bytes from which writers are slowed.
+pub(super) fn max_dead(live_bytes: u64) -> u64 {
+    live_bytes.max(MIN_DEAD)
 }
 
 /// The soft and the hard limit of `active_bytes` while sealed memtables wait to be flushed.
@@ -95,40 +118,44 @@ fn beside_limits(active_limit: u64) -> (u64, u64) {
 /// Decides whether writers proceed, slow down or stop, by comparing `pressure` with the limits.
 #[inline]
 pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
-    let &Pressure { l0_runs, level_runs, sealed_bytes, sealed_limit, active_limit, .. } = pressure;
+    let &Pressure { l0_runs, level_runs, dead_bytes, sealed_bytes, sealed_limit, active_limit, .. } =
+        pressure;
     // Active memtables count only while sealed memtables wait to be flushed, because both use memory then.
     let beside = if sealed_bytes > 0 { pressure.active_bytes } else { 0 };
-    let compactions = [
-        (l0_runs, limits.l0_runs, f64::MAX, "L0 has too many runs"),
-        // These never stop writers, because it takes many compactions to remove one run from a large level.
-        (level_runs, limits.level_runs, 0.99, "compaction is too far behind"),
-    ];
-    let flushes = [
-        (sealed_bytes, (sealed_limit / 2, sealed_limit), f64::MAX, "memtables wait to be flushed"),
-        // Active memtables never stop writers (hence the cap of 0.99). A full memtable is sealed and then
-        // counts in `sealed_bytes`.
-        (beside, beside_limits(active_limit), 0.99, "a memtable fills up before another is flushed"),
+    let max_dead = max_dead(pressure.live_bytes);
+    let measures = [
+        (l0_runs, limits.l0_runs),
+        (level_runs, limits.level_runs),
+        (dead_bytes, (max_dead, max_dead + max_dead / 2)),
+        (sealed_bytes, (sealed_limit / 2, sealed_limit)),
+        (beside, beside_limits(active_limit)),
     ];
     // Most writes return here.
-    if compactions.iter().chain(&flushes).all(|(now, (soft, _), ..)| now <= soft) {
+    if measures.iter().all(|(now, (soft, _))| now <= soft) {
         return Pace::Free;
     }
-    let part = |(now, (soft, hard), most, why): (u64, (u64, u64), f64, &'static str)| {
-        let part = now.saturating_sub(soft) as f64 / hard.saturating_sub(soft).max(1) as f64;
-        (part.min(most), why)
-    };
-    let worse = |a: (f64, &'static str), b: (f64, &'static str)| if a.0 > b.0 { a } else { b };
-    let [(l0, why_l0), (deeper, why_deeper)] = compactions.map(part);
-    let (flushed, why_flush) = worse(part(flushes[0]), part(flushes[1]));
-    if l0 >= 1.0 || flushed >= 1.0 {
-        return Pace::Stop { why: if l0 >= 1.0 { why_l0 } else { why_flush } };
+    // How far each is on its way from the soft limit to the hard one.
+    let [l0, deeper, dead, sealed, beside] = measures
+        .map(|(now, (soft, hard))| now.saturating_sub(soft) as f64 / hard.saturating_sub(soft).max(1) as f64);
+    let ([why_l0, why_deeper, why_dead], why_sealed) = (DEBTS, "memtables wait to be flushed");
+    if l0 >= 1.0 || sealed >= 1.0 {
+        return Pace::Stop { why: if l0 >= 1.0 { why_l0 } else { why_sealed } };
     }
+    // The others never stop writers. It takes many compactions to remove one run from a large level, dead
+    // bytes are an estimate, and a full memtable is sealed.
+    let (deeper, beside) = (deeper.min(NEARLY_ALL), beside.min(NEARLY_ALL));
+    let worse = |a: (f64, &'static str), b: (f64, &'static str)| if a.0 > b.0 { a } else { b };
+    let (debt, why_debt) = worse(
+        worse((l0 * SLOWEST, why_l0), (deeper / (1.0 - deeper), why_deeper)),
+        (dead * SLOWEST, why_dead),
+    );
+    let (flushed, why_flush) =
+        worse((sealed, why_sealed), (beside, "a memtable fills up before another is flushed"));
     let known = |rate: u64, otherwise: u64| if rate == 0 { otherwise } else { rate };
     let flush_rate = known(pressure.flush_rate, ASSUMED_RATE);
-    let compaction_rate = known(pressure.compaction_rate, flush_rate);
-    let (slower, why_compaction) = worse((l0 * SLOWEST, why_l0), (deeper / (1.0 - deeper), why_deeper));
+    let for_debt = debt / known(pressure.compaction_rate, flush_rate) as f64;
     let for_flushes = flushed * flushed * 4.0 / flush_rate as f64;
-    let (seconds, why) = worse((slower / compaction_rate as f64, why_compaction), (for_flushes, why_flush));
+    let (seconds, why) = worse((for_debt, why_debt), (for_flushes, why_flush));
     match ((seconds * 1e9) as u64).min(MAX_NANOS_PER_BYTE) {
         0 => Pace::Free,
         nanos_per_byte => Pace::Slow { nanos_per_byte, why },
@@ -231,6 +258,17 @@ mod tests {
             last = now;
         }
         assert!(last > 0);
+    }
+
+    #[test]
+    fn dead_bytes_slow_writers_once_they_outweigh_the_live_ones_and_never_stop_them() {
+        let at = |dead_mib: u64, live_mib: u64| {
+            let (dead_bytes, live_bytes) = (dead_mib << 20, live_mib << 20);
+            pace(&Pressure { dead_bytes, live_bytes, compaction_rate: 100_000_000, ..runs(0) }, &limits())
+        };
+        assert_eq!([at(100, 100), at(32, 1)], [Pace::Free; 2]);
+        assert_eq!(at(150, 100), Pace::Slow { nanos_per_byte: 50, why: "too much data is overwritten" });
+        assert!(matches!(at(1 << 20, 100), Pace::Slow { nanos_per_byte: MAX_NANOS_PER_BYTE, .. }));
     }
 
     #[test]

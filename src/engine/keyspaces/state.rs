@@ -153,8 +153,6 @@ pub(crate) struct KeyspaceState {
 pub(crate) struct WorkCounters {
     pub(crate) flushes: AtomicU64,
     pub(crate) compactions: AtomicU64,
-    /// How many compactions are running.
-    pub(crate) compacting: AtomicU64,
 }
 
 impl KeyspaceState {

@@ -4,6 +4,7 @@ use crate::api::{Db, Keyspace};
 use crate::background;
 use crate::error::{Error, Result};
 use crate::read::KeyRange;
+use crate::space::Work;
 use crate::sync::std_try_lock;
 use std::time::{Duration, Instant};
 
@@ -186,7 +187,7 @@ impl Db {
             let all = core.all_keyspaces();
             // An estimate may make a compaction due.
             std_try_lock(&core.locks.counting).is_none()
-                || std_try_lock(&core.reserve.attempts.running).is_none()
+                || core.store.disk.is_at(Work::Freeing)
                 || all.iter().any(|one| !one.claims.running().is_empty() || !one.sealed().is_empty())
         };
         loop {

@@ -148,6 +148,22 @@ impl FileMeta {
         [&self.largest[..], if self.largest_exclusive { &[] } else { &[0] }].concat()
     }
 
+    /// The table without the keys before `start`. `None` if it has no others.
+    pub(crate) fn clipped_at(self: &Arc<Self>, start: &[u8]) -> Option<Arc<FileMeta>> {
+        if self.ends_before(start) {
+            None
+        } else if *self.smallest >= *start {
+            Some(self.clone())
+        } else {
+            let mut meta = FileMeta { smallest: start.to_vec(), clipped: true, ..FileMeta::clone(self) };
+            meta.kept_tombstones.retain(|tombstone| *tombstone.end > *start);
+            for tombstone in meta.kept_tombstones.iter_mut().filter(|tombstone| *tombstone.start < *start) {
+                tombstone.start = start.to_vec();
+            }
+            Some(Arc::new(meta))
+        }
+    }
+
     /// Orders tables by their [ends](FileMeta::end), without a copy.
     pub(crate) fn reach(&self) -> (&[u8], bool) {
         (&self.largest, !self.largest_exclusive)

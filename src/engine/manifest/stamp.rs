@@ -13,6 +13,9 @@
 //! An ingested table also has a varint under the name [`INGESTED`]: a sequence number. All entries of the
 //! table are newer than that number. A table of a keyspace with [`Ages`] has those up to its newest entry
 //! under the name [`AGES`], encoded as in the MANIFEST.
+//!
+//! A table from a step of a compaction has varints under the name [`CLIPPED`]: the numbers of the inputs.
+//! Their entries up to the end of this table are replaced.
 
 use super::ages::Ages;
 use super::edit::{KeyspaceId, KeyspaceRecord};
@@ -29,6 +32,9 @@ const INGESTED: &str = "esker.ingested";
 
 /// The name of the property with the ages.
 const AGES: &str = "esker.ages";
+
+/// The name of the property with the inputs of a step.
+const CLIPPED: &str = "esker.clipped";
 
 /// A table's keyspace, as it was recorded when the table was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +65,19 @@ impl Stamp {
     /// ingested.
     pub(crate) fn ingested_after(properties: &Properties) -> Option<SeqNo> {
         Reader::new(properties.collected(INGESTED)?).varint()
+    }
+
+    /// Encodes the property with the numbers of the `inputs` of a step.
+    pub(crate) fn encode_clipped(inputs: impl Iterator<Item = u64>) -> (String, Vec<u8>) {
+        let mut bytes = Vec::new();
+        inputs.for_each(|number| varint::put(&mut bytes, number));
+        (CLIPPED.to_owned(), bytes)
+    }
+
+    /// The numbers of the tables that are replaced up to the end of a table.
+    pub(crate) fn clipped_by(properties: &Properties) -> impl Iterator<Item = u64> {
+        let mut reader = Reader::new(properties.collected(CLIPPED).unwrap_or_default());
+        std::iter::from_fn(move || reader.varint())
     }
 
     /// Encodes the property with the ages, unless there are none.

@@ -32,8 +32,9 @@
 //!   order. After that the node's content is only read. Links, the words of blocks and the words of the
 //!   filter are only accessed as atomics.
 //! - *Alive.* References borrow from the arena. A [`Slice`] of a node's bytes keeps the arena alive.
-//! - *Initialised.* The map is zeroed. Its pages are released only when nothing refers to the arena any more.
-//!   On Windows, the filter is committed at the start, a node before it is written, and a block before each
+//! - *Initialised.* The map is zeroed. Its pages are released or cleared only when nothing refers to the
+//!   arena any more. A node is written whole, so what an earlier use has left in its place is never read. On
+//!   Windows, the filter is committed at the start, a node before it is written, and a block before each
 //!   access.
 
 #![allow(unsafe_code)]
@@ -325,6 +326,19 @@ mod native {
             })
         }
 
+        /// Makes the arena empty. Only the first `block_bytes` of its blocks were used.
+        pub(crate) fn clear(&mut self, block_bytes: usize) {
+            let blocks = (block_bytes / size_of::<Words>()).min(self.block_limit);
+            #[cfg(windows)]
+            self.block_area.commit(blocks);
+            // SAFETY: both ranges lie in the map, zeros are valid atomics, and nobody else has the arena.
+            unsafe {
+                self.blocks.write_bytes(0, blocks);
+                self.filter.write_bytes(0, self.filter_words);
+            }
+            self.used = Apart(AtomicU64::new(1));
+        }
+
         /// Asks for pages of 2 MiB from now on, where the system has them. They save most page faults, and
         /// many misses of the TLB.
         #[cold]
@@ -333,6 +347,22 @@ mod native {
             if let Memory::Mapped(map) = &self.memory {
                 let _ = map.advise(memmap2::Advice::HugePage);
             }
+        }
+
+        /// Has the system provide the next huge page of the nodes and of the blocks, of which `block_bytes`
+        /// are used.
+        pub(crate) fn populate_ahead(&self, block_bytes: usize) {
+            #[cfg(all(target_os = "linux", not(miri)))]
+            if let Memory::Mapped(map) = &self.memory {
+                let ends = [self.blocks.addr().get() + block_bytes, self.units.addr().get() + self.used()];
+                for end in ends {
+                    let next = (end + PIECE / 2 - map.as_ptr().addr()).min(map.len() - 1);
+                    // If the system refuses, the writer gets the page at its first use.
+                    let _ = map.advise_range(memmap2::Advice::PopulateWrite, next, 1);
+                }
+            }
+            #[cfg(not(all(target_os = "linux", not(miri))))]
+            let _ = block_bytes;
         }
 
         /// The bytes allocated to nodes.
@@ -413,9 +443,10 @@ mod native {
             super::prefetch(self.units.as_ptr().wrapping_add(start + UNITS_AHEAD), 3);
             let address = start + LINK_UNITS;
             let short = if is_long(value.len()) { LONG } else { value.len() as u16 };
-            // SAFETY: the units from `start` lie in the room and belong to this call alone. They
-            // hold the header, a long length, the key and the value.
+            // SAFETY: the units from `start` lie in the room and belong to this call alone. They hold the
+            // links, the header, a long length, the key and the value.
             unsafe {
+                self.units.add(start).write_bytes(0, LINK_UNITS);
                 let header = self.units.as_ptr().add(address);
                 header.cast::<u64>().write_unaligned(trailer.0);
                 header.add(2).write(key.len() as u32 | u32::from(short) << 16);
@@ -648,7 +679,13 @@ mod modelled {
             })
         }
 
+        pub(crate) fn clear(&mut self, _block_bytes: usize) {
+            *self = Arena::new(0, 0, 0).unwrap();
+        }
+
         pub(crate) fn prefer_huge_pages(&self) {}
+
+        pub(crate) fn populate_ahead(&self, _block_bytes: usize) {}
 
         pub(crate) fn used(&self) -> usize {
             self.used.load(Ordering::Acquire) as u32 as usize * UNIT

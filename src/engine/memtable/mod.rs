@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`Memtable`] | the entries of one keyspace over a range of sequence numbers, in one arena |
 //! | `arena` | the memory, with the nodes and blocks in it |
+//! | [`Spare`] | the arena of a flushed memtable, for the next one |
 //! | `tree`, `block` | the ordered index of the entries |
 //! | `versions` | the entries of one key |
 //! | `bloom` | a Bloom filter of the keys |
@@ -33,6 +34,7 @@ mod gaps;
 mod inserter;
 mod range_delete_index;
 mod range_deletes;
+mod spare;
 mod tree;
 mod versions;
 
@@ -44,6 +46,7 @@ mod tests;
 pub(crate) use cursor::MemtableCursor;
 pub(crate) use gaps::{FoundGap, GapList, Gaps};
 pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
+pub(crate) use spare::Spare;
 
 use crate::entry::{Entry, is_lasting, is_range_delete};
 use crate::sync::{Apart, AtomicU64, AtomicUsize, Ordering};
@@ -66,6 +69,11 @@ const MAX_CAPACITY: usize = if usize::BITS > 32 { 15 << 30 } else { 512 << 20 };
 /// any.
 const HUGE_SHARE: usize = 16;
 const MIN_HUGE: usize = 4 << 20;
+
+/// The size from which a memtable of this capacity has huge pages.
+fn huge_from(capacity: usize) -> usize {
+    if capacity / HUGE_SHARE >= MIN_HUGE { capacity / HUGE_SHARE } else { usize::MAX }
+}
 
 /// Returns the memory to reserve for an entry: its own bytes, plus an allowance for the index.
 pub(crate) fn entry_bound(key_len: usize, value_len: usize) -> usize {
@@ -93,6 +101,8 @@ pub(crate) struct Memtable {
     has_expiring: AtomicBool,
     /// About how many deleted keys scans have passed while it was active.
     pub(crate) deletes_passed: std::sync::atomic::AtomicU64,
+    /// Whether it has a [`Spare`] arena, and so takes the memory of a full memtable from the start.
+    pub(crate) is_reused: bool,
 }
 
 /// Counters that each write changes.
@@ -123,7 +133,11 @@ impl Memtable {
     pub(crate) fn try_new(capacity: usize) -> std::io::Result<Memtable> {
         let capacity = capacity.min(MAX_CAPACITY);
         let arena = Arena::new(capacity, tree::blocks_for(capacity), bloom::words_for(capacity))?;
-        let arena = Arc::new(arena);
+        Ok(Memtable::in_arena(Arc::new(arena), capacity))
+    }
+
+    /// The arena must be empty.
+    fn in_arena(arena: Arc<Arena>, capacity: usize) -> Memtable {
         let (tree, filter) = (EntryTree::new(arena.clone()), Filter::new(arena.clone()));
         let range_deletes = RangeDeletes::new(arena.clone());
         let empty = (arena.used() + tree.used(), arena.nodes());
@@ -133,7 +147,7 @@ impl Memtable {
             deletes: AtomicU64::new(0),
             expiring: AtomicU64::new(0),
         });
-        Ok(Memtable {
+        Memtable {
             arena,
             lenders: Stripes::default(),
             tree,
@@ -142,12 +156,12 @@ impl Memtable {
             written,
             empty,
             capacity,
-            huge_from: if capacity / HUGE_SHARE >= MIN_HUGE { capacity / HUGE_SHARE } else { usize::MAX }
-                .into(),
+            huge_from: huge_from(capacity).into(),
             gaps_link: OnceLock::new(),
             has_expiring: AtomicBool::new(false),
             deletes_passed: 0.into(),
-        })
+            is_reused: false,
+        }
     }
 
     /// Reserves space for entries whose [`entry_bound`]s sum up to `bound`. The caller inserts the entries or
@@ -167,6 +181,16 @@ impl Memtable {
         }
         self.written.0.promised.fetch_sub(bound, Ordering::AcqRel);
         false
+    }
+
+    /// Whether it takes new huge pages as it grows.
+    pub(crate) fn takes_huge_pages(&self) -> bool {
+        !self.is_reused && huge_from(self.capacity) <= self.bytes_used()
+    }
+
+    /// Takes the next huge pages, so that no writer waits while the system clears them.
+    pub(crate) fn populate_ahead(&self) {
+        self.arena.populate_ahead(self.tree.used());
     }
 
     /// Ends a reservation.

@@ -21,9 +21,7 @@ impl Frontier {
 
     /// Returns two frontiers of a recovered log: its end, and the end of the part that is known to be synced.
     pub(crate) fn recovered(replay: &Replay, seqno: SeqNo) -> (Frontier, Frontier) {
-        // Segments after a torn one do not count.
-        let end = replay.dropped.first().map(|dropped| dropped.previous).or(replay.last).unwrap_or_default();
-        let all = Frontier { end, seqno, logged: 0 };
+        let all = Frontier { end: replay.growing_end().unwrap_or_default(), seqno, logged: 0 };
         let durable = replay.unsettled.iter().find(|unsettled| unsettled.synced < unsettled.end);
         (all, durable.map_or(all, |unsettled| Frontier::at((unsettled.number, unsettled.synced))))
     }

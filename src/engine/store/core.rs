@@ -4,7 +4,6 @@ use super::backup_lag::BackupLag;
 use super::directory::Directory;
 use super::reader::Reader;
 use super::recovery::{Recovered, RecoveryReport};
-use super::reserve::Reserve;
 use super::settings::{Settings, cache_bytes};
 use super::surveys::{Survey, Surveys};
 use super::unnumbered::Unnumbered;
@@ -21,6 +20,7 @@ use crate::options::Durability;
 use crate::read::{ReadState, SnapshotGuard, SnapshotList};
 use crate::retention::Retention;
 use crate::scrub::Scrubber;
+use crate::space::TableNeeds;
 use crate::sync::std_lock;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::write::committer::Committer;
@@ -48,7 +48,6 @@ pub(crate) struct Core {
     pub(crate) formats: Arc<FormatRegistry>,
     pub(crate) caches: Caches,
     pub(crate) locks: Locks,
-    pub(crate) reserve: Reserve,
     pub(crate) compaction_rate: RateLimit,
     pub(crate) scrubber: Arc<Scrubber>,
     /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and
@@ -148,16 +147,17 @@ impl Core {
         self.reader.as_ref().map(|reader| std_lock(&reader.replayed))
     }
 
-    /// Shrinks the block cache by the memory of sealed memtables, and by what is lent. Grows it again only if
-    /// `is_idle`, because a cache that shrinks and grows with every flush would lose its history of evicted
-    /// blocks.
+    /// Shrinks the block cache by the memory of sealed memtables or a spare arena, and by what is lent. Grows
+    /// it again only if `is_idle`, because a cache that shrinks and grows with every flush would lose its
+    /// history of evicted blocks.
     pub(crate) fn share_memory(&self, is_idle: bool) {
         // A shared cache keeps its size.
         if self.settings.cache.is_some() {
             return;
         }
         let mut share = std_lock(&self.caches.block_bytes);
-        let bytes = cache_bytes(self.settings.memory_budget, self.committer.backpressure.sealed_bytes());
+        let sealed = self.committer.backpressure.sealed_bytes().max(self.committer.spare.bytes());
+        let bytes = cache_bytes(self.settings.memory_budget, sealed);
         let bytes = bytes.saturating_sub(self.caches.lent_bytes.load(Ordering::Relaxed) as u64);
         if bytes < *share || (is_idle && bytes > *share) {
             *share = bytes;
@@ -169,7 +169,7 @@ impl Core {
     pub(crate) fn note_tables(&self) {
         let _survey = self.survey();
         let versions: Vec<_> = self.all_keyspaces().iter().map(|keyspace| keyspace.version()).collect();
-        self.reserve.note_tables(&versions);
+        self.store.disk.note_tables(TableNeeds::of(&versions));
         let tables = versions.iter().map(|version| version.bytes()).sum();
         let (env, mode) = (&self.store.env, self.caches.tables.read_mode());
         mode.choose(tables, self.settings.memory_budget as u64, env.memory_limit());
@@ -304,7 +304,8 @@ impl Core {
             let unshared = state.runs().iter().filter(|view| Arc::strong_count(view) == 1);
             let slots = unshared.flat_map(|view| view.slots()).chain(state.values().slots());
             slots
-                .filter(|slot| Arc::strong_count(slot) == 1)
+                // A reader may have a clipped table by another slot.
+                .filter(|slot| Arc::strong_count(slot) == 1 && !slot.meta().clipped)
                 .map(|slot| slot.meta().number)
                 .collect::<Vec<_>>()
         };

@@ -208,8 +208,8 @@ impl Directory {
         std_lock(&self.lock).take();
     }
 
-    /// Checks the free disk space, the current log file and the directory lock, at most once per
-    /// `LOOK_EVERY`. Called by background work. Returns whether somebody has removed that file.
+    /// Checks the free disk space, the newest log files and the directory lock, at most once per
+    /// `LOOK_EVERY`. Called by background work. Returns whether somebody has removed such a file.
     pub(crate) fn watch(&self, committer: &Committer, stop_if_removed: bool) -> bool {
         let before = {
             let watch = &mut *std_lock(&self.last);
@@ -220,12 +220,12 @@ impl Directory {
             watch.0 = now;
             watch.1
         };
-        committer.look_for_space();
+        committer.store.disk.look_for_space();
         self.watch_lock(committer, before, stop_if_removed);
         let StoreContext { env, dir, .. } = &*committer.store;
-        let path = FileName::Wal(committer.current_segment()).path(dir);
+        let is_gone = |number| matches!(env.file_len(&FileName::Wal(number).path(dir)), Err(error) if error.kind() == io::ErrorKind::NotFound);
         stop_if_removed
-            && matches!(env.file_len(&path), Err(error) if error.kind() == io::ErrorKind::NotFound)
+            && (is_gone(committer.current_segment()) || committer.log.prepared_segment().is_some_and(is_gone))
     }
 
     fn watch_lock(&self, committer: &Committer, before: LockState, stop_if_removed: bool) {

@@ -1,12 +1,12 @@
 //! What an open store knows about its disk: how much room there is, and what holds the rest.
 
 use super::core::Core;
-use super::reserve::Space;
 use crate::error::Error;
 use crate::fs::filename::{FileName, KEPT_LOG};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::Version;
 use crate::options::CompactionStrategy;
+use crate::space::{Booking, Space, Usage};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,10 +22,30 @@ fn size(bytes: u64) -> String {
 }
 
 impl Core {
+    pub(crate) fn usage(&self) -> Usage {
+        let (keyspaces, has_replaced) = self
+            .store
+            .versions
+            .with_state(|state| (state.keyspaces.len() as u64, !state.obsolete.is_empty()));
+        let backpressure = &self.committer.backpressure;
+        // In this order, a concurrent write or seal is counted twice rather than not at all.
+        let taken = backpressure.taken_bytes();
+        let unflushed = (backpressure.active_bytes() + backpressure.sealed_bytes()) as u64;
+        Usage { unflushed, taken, keyspaces, has_replaced }
+    }
+
     /// The space on the store's disk. `None` if the environment does not know it, or the store keeps no
     /// reserve.
     pub(crate) fn space(&self) -> Option<Space> {
-        if self.settings.reserve_space { self.reserve.measure(&self.committer) } else { None }
+        if self.settings.reserve_space { self.store.disk.measure(self.usage()) } else { None }
+    }
+
+    /// See [`Disk::book_compaction`](crate::space::Disk::book_compaction).
+    pub(crate) fn book_compaction(
+        &self,
+        choose: impl FnOnce(Option<Space>) -> Option<u64>,
+    ) -> Option<Booking<'_>> {
+        self.store.disk.book_compaction(self.settings.reserve_space.then(|| self.usage()), choose)
     }
 
     /// Like [`space`](Core::space), but first replenishes the reserve for a write of `bytes` bytes.
@@ -35,12 +55,15 @@ impl Core {
 
     /// The same. Unless the caller `may_wait` for a sync, the result may rest on a late report.
     pub(crate) fn replenish_within(&self, bytes: u64, may_wait: bool) -> Option<Space> {
-        let has_reserve = self.settings.reserve_space && !self.read_only;
-        let space = if has_reserve { self.reserve.replenish(&self.committer, bytes, may_wait) } else { None };
+        let (disk, mut space) = (&self.store.disk, None);
+        if self.settings.reserve_space && !self.read_only {
+            space = disk.replenish(self.usage(), bytes, may_wait.then(|| self.committer.log_bytes()));
+        }
         // Without a floor, a new MANIFEST might not fit.
         let is_scarce = space.is_some_and(|space| space.usable > 0 && !space.is_enough_for(0));
         self.store.versions.is_space_scarce.store(is_scarce, Ordering::Relaxed);
-        if space.is_none_or(|space| !self.still_refuses(&space)) && self.store.health.full_disk.end() {
+        if disk.is_full() && space.is_none_or(|space| !self.still_refuses(&space)) && disk.note_room() {
+            space.iter_mut().for_each(|space| space.is_full = false);
             // A FIFO limit may have had to leave what a rewrite can now shrink.
             self.all_keyspaces().iter().for_each(|keyspace| keyspace.kept_excess.store(0, Ordering::Relaxed));
             self.committer.workers.wake();
@@ -48,24 +71,17 @@ impl Core {
         space
     }
 
-    /// Gives the reserve the size that it needs while nobody writes.
-    pub(crate) fn rest_reserve(&self) {
-        if let Some(space) = self.replenish(0) {
-            self.reserve.trim(&space);
-        }
-    }
-
     /// Whether the write that has found the disk full would still be refused. One that is very large for the
     /// disk does not count.
     pub(crate) fn still_refuses(&self, space: &Space) -> bool {
-        !space.is_enough_for(self.reserve.attempts.refused.load(Ordering::Relaxed).min(space.margin))
+        !space.is_enough_for(self.store.disk.refused().min(space.margin))
     }
 
     /// See [`Stats::is_disk_full`](crate::stats::Stats::is_disk_full).
     pub(crate) fn is_disk_full(&self) -> bool {
         let health = &self.store.health;
         (health.is_short() && health.check_writable().is_err_and(|error| error.is_out_of_space()))
-            || (health.full_disk.is_full() && self.space().is_some_and(|space| self.still_refuses(&space)))
+            || (self.store.disk.is_full() && self.space().is_some_and(|space| self.still_refuses(&space)))
     }
 
     /// The error for work that would take the reserve. `what` names that work.
@@ -86,7 +102,7 @@ impl Core {
     fn holders(&self) -> String {
         let _survey = self.survey();
         let (env, dir) = (&self.store.env, &self.store.dir);
-        let (tables, log) = (size(self.reserve.table_bytes()), size(self.committer.log_bytes()));
+        let (tables, log) = (size(self.store.disk.table_bytes()), size(self.committer.log_bytes()));
         let mut parts = vec![format!("{HOLDERS}{tables} and the log {log}")];
         if let Some(Space { free, held, .. }) = self.space() {
             parts.push(format!("the reserve has {}, and {} are free", size(held), size(free)));

@@ -17,7 +17,6 @@ use super::descent::Descent;
 use super::directory::{self, Directory, create_dir};
 use super::reader::Reader;
 use super::recovery::{Recovered, recovery_report};
-use super::reserve::Reserve;
 use super::settings::{Settings, cache_bytes};
 use super::unnumbered::Unnumbered;
 use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, store_id, ttl};
@@ -27,7 +26,7 @@ use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::filename::{FileName, LOST_AND_FOUND};
-use crate::fs::{DirLock, Env, LendingEnv, LockMode, MIN_FLOOR, ReserveFile, foreign};
+use crate::fs::{DirLock, Env, LockMode, foreign};
 use crate::image::Image;
 use crate::key_file;
 use crate::keyspaces::Keyspaces;
@@ -38,6 +37,7 @@ use crate::read::SnapshotList;
 use crate::record::segment_features;
 use crate::retention::Retention;
 use crate::scrub::Scrubber;
+use crate::space::{Disk, LendingEnv, MIN_FLOOR};
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::wal;
 use crate::workers::Workers;
@@ -80,8 +80,8 @@ pub(crate) fn open_in_state(
     let lock = lock.map_or_else(|| directory::lock(settings.env.as_ref(), dir, LockMode::Shared), Ok)?;
     let (set, registry) =
         (VersionSet::create(settings.env.clone(), dir, &Keys::NONE, state)?, settings.registry()?);
-    let reserve = ReserveFile::new(settings.env.clone(), dir);
-    assemble(settings, dir, Arc::new(set), None, Arc::new(registry), Access::Locked(lock), reserve)
+    let disk = Disk::new(settings.env.clone(), dir);
+    assemble(settings, dir, Arc::new(set), None, Arc::new(registry), Access::Locked(lock), disk)
 }
 
 /// What keeps other processes from changing the files under a store.
@@ -96,9 +96,9 @@ fn load(mut settings: Settings, dir: &Path, exists: bool, access: Access) -> Res
         return Err(Error::NotEmpty { path: dir.to_owned(), what });
     }
     let registry = Arc::new(settings.registry()?);
-    let reserve = ReserveFile::new(settings.env.clone(), dir);
+    let disk = Disk::new(settings.env.clone(), dir);
     if settings.reserve_space && !settings.read_only && !settings.is_in_memory {
-        settings.env = LendingEnv::wrap(settings.env, reserve.clone());
+        settings.env = LendingEnv::wrap(settings.env, disk.clone());
     }
     let (set, report) = if exists {
         let master = settings.master_key.as_ref();
@@ -117,7 +117,7 @@ fn load(mut settings: Settings, dir: &Path, exists: bool, access: Access) -> Res
     } else {
         (create(&settings, &registry, dir)?, None)
     };
-    assemble(settings, dir, Arc::new(set), report, registry, access, reserve)
+    assemble(settings, dir, Arc::new(set), report, registry, access, disk)
 }
 
 /// Checks the directory. Creates it if it is missing and the builder allows creating a store. Returns whether
@@ -177,7 +177,7 @@ fn assemble(
     loaded: Option<LoadReport>,
     registry: Arc<FormatRegistry>,
     access: Access,
-    reserve: Arc<ReserveFile>,
+    disk: Arc<Disk>,
 ) -> Result<(Core, usize)> {
     let env = settings.env.as_ref();
     let (id, metrics) = (NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed), Arc::new(Metrics::default()));
@@ -199,9 +199,9 @@ fn assemble(
         debris.retain(|name| !retention.needs(*name));
         report.removed_files = debris.len();
         refuse_unknown_features(dir, &replay)?;
-        reserve.open();
+        disk.open();
         let left = set.remove_debris_early(debris)?;
-        hold_floor(&settings, &reserve);
+        hold_floor(&settings, &disk);
         let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)
             .map_err(explain_full_disk)?;
         set.remove_debris(&left)?;
@@ -209,8 +209,8 @@ fn assemble(
         Some(segment)
     };
     let keyspaces: Arc<Keyspaces> = Arc::default();
-    let committer =
-        Arc::new(committer(&settings, dir, set, metrics, segment, &keyspaces, recovered.last_seqno)?);
+    let store = context(&settings, dir, set, metrics, disk);
+    let committer = Arc::new(committer(&settings, store, segment, &keyspaces, recovered.last_seqno)?);
     committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
     recovered.hand_over(&committer, &keyspaces);
     let (lock, reader) = match access {
@@ -232,7 +232,6 @@ fn assemble(
         formats: registry,
         caches,
         locks: Locks::default(),
-        reserve: Reserve::new(reserve),
         compaction_rate: settings.compaction_rate.clone().unwrap_or_default(),
         retention: Ranked::new(retention),
         backup_lag: Mutex::default(),
@@ -250,29 +249,41 @@ fn assemble(
     Ok((core, replay.segments))
 }
 
-/// The write path, which continues after `last_seqno` in `segment`. A store that is opened read-only has no
-/// such segment.
-fn committer(
+fn context(
     settings: &Settings,
     dir: &Path,
     versions: Arc<VersionSet>,
     metrics: Arc<Metrics>,
+    disk: Arc<Disk>,
+) -> Arc<StoreContext> {
+    let health =
+        if settings.read_only { Health::read_only("it was opened read-only") } else { Health::writable() };
+    let (env, events) = (settings.env.clone(), Events::new(settings.listeners.clone()));
+    Arc::new(StoreContext {
+        env,
+        dir: dir.to_owned(),
+        versions,
+        metrics,
+        events,
+        health: Arc::new(health),
+        disk,
+    })
+}
+
+/// The write path, which continues after `last_seqno` in `segment`. A store that is opened read-only has no
+/// such segment.
+fn committer(
+    settings: &Settings,
+    store: Arc<StoreContext>,
     segment: Option<wal::Segment>,
     keyspaces: &Arc<Keyspaces>,
     last_seqno: SeqNo,
 ) -> Result<Committer> {
-    let env = settings.env.clone();
-    let older_segments = older_segments(&*env, dir, segment.as_ref())?;
-    let (health, threads) = if settings.read_only {
-        (Health::read_only("it was opened read-only"), 0)
-    } else {
-        (Health::writable(), settings.threads())
-    };
+    let older_segments = older_segments(&*store.env, &store.dir, segment.as_ref())?;
+    let threads = if settings.read_only { 0 } else { settings.threads() };
     let shared =
         settings.shared.as_ref().filter(|_| !settings.read_only).map(|shared| shared.workers.clone());
-    let workers = shared.unwrap_or_else(|| Arc::new(Workers::new(env.background(), threads)));
-    let (events, health) = (Events::new(settings.listeners.clone()), Arc::new(health));
-    let store = Arc::new(StoreContext { env, dir: dir.to_owned(), versions, metrics, events, health });
+    let workers = shared.unwrap_or_else(|| Arc::new(Workers::new(store.env.background(), threads)));
     let log = Log::new(segment, older_segments, settings.log_io());
     Ok(Committer::new(store, keyspaces.clone(), workers, settings.limits(), log, last_seqno))
 }
@@ -332,12 +343,8 @@ fn refuse_unknown_features(dir: &Path, replay: &wal::Replay) -> Result<()> {
 
 /// Creates the reserve before the opening syncs the directory, so that it outlasts a power loss. Empties one
 /// that is not wanted.
-fn hold_floor(settings: &Settings, reserve: &ReserveFile) {
-    if !settings.reserve_space {
-        reserve.shrink(0);
-    } else if let Some((free, _)) = reserve.free_and_held() {
-        reserve.grow(MIN_FLOOR, free);
-    }
+fn hold_floor(settings: &Settings, disk: &Disk) {
+    if settings.reserve_space { disk.hold_floor() } else { disk.hold_nothing() }
 }
 
 /// Truncates the torn tail, writes a new MANIFEST and starts a new log segment (see step 4 of the module

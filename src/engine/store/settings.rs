@@ -25,6 +25,10 @@ pub const MIN_MEMORY_BUDGET: usize = 1 << 20;
 const BUDGET_A_THREAD: usize = 32 << 20;
 const COMPACTION_THREADS: (usize, usize) = (2, 32);
 
+/// The bounds of the length of a segment of the log, unless the program chooses it.
+const MIN_SEGMENT: u64 = 1 << 20;
+const MAX_SEGMENT: u64 = 64 << 20;
+
 /// Returns the key that a key is a part of.
 pub(crate) type KeyOwner = fn(&[u8]) -> Option<&[u8]>;
 
@@ -197,13 +201,16 @@ impl Settings {
         // Memtables get half of a budget.
         let of_memtables = budget.min(self.max_memtable_bytes.saturating_mul(2).max(MIN_MEMORY_BUDGET));
         let log_bytes = (budget as u64).min(self.max_log_bytes.max(MIN_MEMORY_BUDGET as u64));
-        let segment = (log_bytes / 4).clamp(1 << 20, 64 << 20);
+        let segment_bytes = self.segment_bytes.unwrap_or((log_bytes / 4).clamp(MIN_SEGMENT, MAX_SEGMENT));
+        // Even the shortest entries take a quarter as much in the log as in memory.
+        let for_a_seal = (memtable_bytes(of_memtables) as u64 / 4).max(MIN_SEGMENT);
         WriteLimits {
             memtable_bytes: memtable_bytes(of_memtables),
             sealed_bytes: of_memtables / 3,
             // A batch is one record of the log.
             batch_bytes: (budget / 2).min(MAX_PAYLOAD_LEN - MAX_TIME_HEADER_LEN),
-            segment_bytes: self.segment_bytes.unwrap_or(segment),
+            segment_bytes,
+            next_segment_at: for_a_seal.min(segment_bytes / 4 * 3),
             log_bytes,
             syncs_on_time: self.syncs_on_time && !self.is_in_memory,
         }

@@ -1,6 +1,6 @@
 //! [`NewFiles`]: the files of the tables that a job writes.
 //!
-//! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to
+//! Each table is written under its temporary name and synced. A flush leaves the syncs of its first tables to
 //! the caller. Nothing here renames a table: that happens after the MANIFEST lists it. A job that fails or is
 //! stopped removes what it wrote.
 
@@ -28,6 +28,9 @@ const HUGE_PIECE: usize = 2 << 20;
 /// the log and readers would wait.
 const WRITEBACK: u64 = 2 << 20;
 
+/// The most tables whose syncs are left to the caller. Their files stay open until then.
+const MAX_UNSYNCED: usize = 8;
+
 /// The files that a job has created. Dropping this removes them, unless they were [handed
 /// over](NewFiles::hand_over).
 pub(crate) struct NewFiles<'a> {
@@ -48,7 +51,7 @@ pub(crate) struct NewFiles<'a> {
     bytes: Arc<AtomicU64>,
     /// Gives a file its temporary name.
     pub(crate) name: fn(u64) -> FileName,
-    /// Set if the caller syncs the first table.
+    /// Set if the caller syncs the first tables.
     pub(crate) unsynced: Option<Vec<UnsyncedTable>>,
 }
 
@@ -145,9 +148,7 @@ impl<'a> NewFiles<'a> {
         }
         let table = UnsyncedTable { path, file };
         match &mut self.unsynced {
-            // An unsynced file stays open until the caller has synced it. To keep few files open, only the
-            // first table is left unsynced.
-            Some(unsynced) if unsynced.is_empty() => unsynced.push(table),
+            Some(unsynced) if unsynced.len() < MAX_UNSYNCED => unsynced.push(table),
             _ => table.sync()?,
         }
         amend(&mut summary.properties);

@@ -73,6 +73,11 @@ impl Table {
         self.meta.seqno_override.is_none() && self.clip_end.is_none()
     }
 
+    /// Whether the entries of one key can.
+    fn is_plain_at(&self, user_key: &[u8]) -> bool {
+        self.meta.seqno_override.is_none() && self.meta.contains(user_key)
+    }
+
     #[cold]
     fn fail(&self, error: TableError) -> Error {
         read_error(&self.meta, &self.path, error)
@@ -99,9 +104,13 @@ impl Table {
         Ok(found.map(|f| Found { trailer: f.trailer.with_seqno(seqno), value: f.value }))
     }
 
-    /// See [`TableReader::announce`]. `None` also if the table is not [plain](Table::is_plain).
+    /// See [`TableReader::announce`]. `None` also if the MANIFEST corrects what the lookup would find.
     pub(crate) fn announce(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Option<Announced> {
-        if self.is_plain() { self.reader.announce(key, options) } else { None }
+        if self.is_plain() || self.is_plain_at(key.user_key) {
+            self.reader.announce(key, options)
+        } else {
+            None
+        }
     }
 
     /// Like [`get`](Table::get), for a lookup that this table has announced.
@@ -170,12 +179,13 @@ impl Table {
         self.reader.split_points(parts).map_err(|e| self.fail(e))
     }
 
-    /// See [`TableReader::raw_block_at`]. `None` also if the table is not [plain](Table::is_plain).
+    /// See [`TableReader::raw_block_at`]. `None` also if the MANIFEST corrects an entry of the block.
     pub(crate) fn raw_block_at(&self, user_key: &[u8], trailer: Trailer) -> Result<Option<RawBlock>> {
-        if !self.is_plain() {
+        if !self.is_plain_at(user_key) {
             return Ok(None);
         }
-        self.reader.raw_block_at(user_key, trailer).map_err(|e| self.fail(e))
+        let block = self.reader.raw_block_at(user_key, trailer).map_err(|e| self.fail(e))?;
+        Ok(block.filter(|block| self.is_plain_at(&block.last_key)))
     }
 
     /// Verifies the table as this reader has it, which says nothing about the file: the reader may have parts

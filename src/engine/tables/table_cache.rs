@@ -29,6 +29,7 @@ use crate::workers::{Duty, Workers};
 use esker_table::stripes::LazyStripes;
 use esker_table::{BlockSource, ByteSource, Fragments, ReadOptions, TableFormat};
 use std::borrow::Cow;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -50,7 +51,8 @@ struct TableCacheInner {
     formats: Arc<FormatRegistry>,
     blocks: Arc<CachedBlocks>,
     metrics: Arc<Metrics>,
-    slots: Mutex<HashMap<u64, Weak<TableSlot>>>,
+    /// A table that was clipped has a slot for each of its bounds that is still read, the newest last.
+    slots: Mutex<HashMap<u64, Vec<Weak<TableSlot>>>>,
     workers: OnceLock<Arc<Workers>>,
     /// The tables whose prefix filters are paid for, and not begun.
     wanting_filters: Mutex<BTreeSet<u64>>,
@@ -127,7 +129,8 @@ impl TableCache {
 
     /// The slots of all other tables, in the order of their numbers.
     fn slots_but(&self, numbers: &BTreeSet<u64>) -> Vec<Arc<TableSlot>> {
-        let mut slots: Vec<_> = std_lock(&self.shared.slots).values().filter_map(Weak::upgrade).collect();
+        let mut slots: Vec<_> =
+            std_lock(&self.shared.slots).values().flatten().filter_map(Weak::upgrade).collect();
         slots.retain(|slot| !numbers.contains(&slot.meta.number));
         sort_by_key(&mut slots, |slot| slot.meta.number);
         slots
@@ -151,13 +154,16 @@ impl TableCache {
 
     /// The slot of this table. Opens no file.
     pub(crate) fn slot(&self, meta: &Arc<FileMeta>) -> Arc<TableSlot> {
-        // `TableSlot::drop` locks `slots` too. So a slot that does not match `meta` must be dropped after the
-        // lock is released.
-        let _stale;
+        // `TableSlot::drop` locks `slots` too. So the slots that do not match `meta` must be dropped after
+        // the lock is released.
+        let mut others = Vec::new();
         let mut slots = std_lock(&self.shared.slots);
-        match slots.get(&meta.number).and_then(Weak::upgrade) {
-            Some(slot) if slot.serves(meta) => return slot,
-            other => _stale = other,
+        let of_table = slots.entry(meta.number).or_default();
+        for slot in of_table.iter().rev().filter_map(Weak::upgrade) {
+            if slot.serves(meta) {
+                return slot;
+            }
+            others.push(slot);
         }
         let slot = Arc::new(TableSlot {
             meta: meta.clone(),
@@ -172,7 +178,7 @@ impl TableCache {
             prefix_filter: OnceLock::new(),
             shared: self.shared.clone(),
         });
-        slots.insert(meta.number, Arc::downgrade(&slot));
+        of_table.push(Arc::downgrade(&slot));
         slot
     }
 
@@ -218,7 +224,7 @@ impl TableCache {
     /// missed.
     pub(crate) fn take_wanted_filter(&self) -> Option<(Arc<TableSlot>, PrefixFilterBuilder)> {
         std::iter::from_fn(|| std_lock(&self.shared.wanting_filters).pop_last()).find_map(|number| {
-            let slot = std_lock(&self.shared.slots).get(&number)?.upgrade()?;
+            let slot = std_lock(&self.shared.slots).get(&number)?.last()?.upgrade()?;
             let builder = std_lock(&slot.missed_prefixes).builder();
             slot.prefix_filter().is_none().then_some((slot, builder))
         })
@@ -231,7 +237,8 @@ impl TableCache {
 
     /// The number of open tables, and their heap memory in bytes.
     pub(crate) fn open_tables(&self) -> (usize, usize) {
-        let slots: Vec<_> = std_lock(&self.shared.slots).values().filter_map(Weak::upgrade).collect();
+        let slots: Vec<_> =
+            std_lock(&self.shared.slots).values().flatten().filter_map(Weak::upgrade).collect();
         let open = slots.iter().filter_map(|slot| slot.if_open());
         open.fold((0, self.prefix_filter_bytes()), |(count, bytes), table| {
             (count + 1, bytes + table.heap_bytes())
@@ -242,7 +249,7 @@ impl TableCache {
     pub(crate) fn heap_bytes(&self, numbers: impl Iterator<Item = u64>) -> usize {
         let slots: Vec<_> = {
             let all = std_lock(&self.shared.slots);
-            numbers.filter_map(|number| all.get(&number)?.upgrade()).collect()
+            numbers.filter_map(|number| all.get(&number)?.last()?.upgrade()).collect()
         };
         let filters = slots.iter().filter_map(|slot| slot.prefix_filter()).map(PrefixFilter::bytes);
         slots.iter().filter_map(|slot| slot.if_open()).map(|table| table.heap_bytes()).chain(filters).sum()
@@ -448,9 +455,11 @@ impl Drop for TableSlot {
         self.shared.prefix_filter_bytes.fetch_sub(filter_bytes, Ordering::Relaxed);
         std_lock(&self.shared.wanting_filters).remove(&self.meta.number);
         let mut slots = std_lock(&self.shared.slots);
-        // A new slot may have replaced this one already.
-        if slots.get(&self.meta.number).is_some_and(|weak| weak.strong_count() == 0) {
-            slots.remove(&self.meta.number);
+        if let Entry::Occupied(mut of_table) = slots.entry(self.meta.number) {
+            of_table.get_mut().retain(|slot| slot.strong_count() > 0);
+            if of_table.get().is_empty() {
+                of_table.remove();
+            }
         }
     }
 }

@@ -92,6 +92,22 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
+    /// Where the writer's next record may come. That is not in the segments after a torn one, nor in one that
+    /// is only prepared.
+    pub(crate) fn growing_end(&self) -> Option<(u64, u64)> {
+        if let Some(dropped) = self.dropped.first() {
+            return Some(dropped.previous);
+        }
+        let (number, end) = self.last?;
+        if end == HEADER_LEN as u64
+            && let Some(&Scanned { previous: (previous, 0), .. }) = self.progress.0.get(&number)
+            && let Some(scanned) = self.progress.0.get(&previous)
+        {
+            return Some((previous, scanned.end));
+        }
+        self.last
+    }
+
     /// The segments at the end of the log that the next one may pass over, and what that one then follows in
     /// place of [`last`](Replay::last).
     pub(crate) fn empty_end(&self) -> (Vec<u64>, Option<(u64, u64)>) {

@@ -2,8 +2,8 @@
 //!
 //! Writers are slowed early and gently, so that they seldom have to stop. Each limited resource has a *soft*
 //! and a *hard* limit. Between the two, the [rate](Pace) of all writers together falls. At the hard limit,
-//! they wait for background work. The resources are the memory of memtables, the runs of L0, and the runs of
-//! the deeper levels.
+//! they wait for background work. The resources are the memory of memtables, the runs of L0, the runs of
+//! the deeper levels, and dead bytes.
 //!
 //! A slowed write waits for its turn in the [`Schedule`]. A stopped write continues as soon as background
 //! work has brought all resources below their hard limits, and fails if background work fails. Writers wait
@@ -17,7 +17,7 @@ use crate::context::StoreContext;
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::event::Event;
-use crate::keyspaces::{KeyspaceState, Keyspaces, Memtables, Pace};
+use crate::keyspaces::{KeyspaceState, Keyspaces, Memtables, Pace, is_debt};
 use crate::manifest::KeyspaceId;
 use crate::sorted::FlatMap;
 use crate::sync::{Apart, std_lock};
@@ -30,8 +30,8 @@ use std::time::{Duration, Instant};
 /// The longest delay for a caller whose writes must not wait, such as a thread that serves many clients.
 const MAX_ASKED_DELAY: Duration = Duration::from_millis(10);
 
-/// In a store with at most this many keyspaces, a batch waits for the backlog of every keyspace, even those
-/// it does not write to. Checking all keyspaces is faster than finding out which ones the batch uses.
+/// With at most this many keyspaces, a look at all of them is quicker than finding those that a batch writes
+/// to.
 const FEW_KEYSPACES: usize = 16;
 
 /// Does a piece of background work and returns whether there was any. Writers call it if there are no
@@ -47,9 +47,9 @@ pub(crate) struct Backpressure {
     filled: Apart<Filled>,
     /// Bytes in sealed memtables that are not flushed yet.
     sealed_bytes: AtomicUsize,
-    /// One for each reason. So a write that a flush slows a little does not queue behind those of an overrun
-    /// keyspace.
-    schedules: Mutex<FlatMap<&'static str, Schedule>>,
+    /// One for each reason, and for a debt one for each keyspace. So no write queues behind those of another
+    /// keyspace that is overrun.
+    schedules: Mutex<FlatMap<(&'static str, Option<KeyspaceId>), Schedule>>,
     /// The schedules go by real time from here on, because an environment's clock need not advance during a
     /// sleep.
     opened: Instant,
@@ -180,15 +180,15 @@ impl Backpressure {
         step: Step<'_>,
     ) -> Result<()> {
         let busiest = if keyspace.is_none() { self.busiest(ops) } else { None };
-        let keyspace = keyspace.or(busiest.as_deref());
-        match self.pace(keyspace) {
+        let Some(keyspace) = keyspace.or(busiest.as_deref()) else { return Ok(()) };
+        match self.pace_of(keyspace) {
             Pace::Free => Ok(()),
             _ if self.is_way_out(keyspace, ops) => Ok(()),
             Pace::Slow { .. } if no_stall => Ok(()),
             Pace::Slow { nanos_per_byte, why } => {
                 // The rates of background work count the bytes of memtables.
                 let bytes = ops.byte_len() + ops.count() as usize * ENTRY_BYTES;
-                self.delay(keyspace, cost(nanos_per_byte, bytes), Duration::MAX, why, step)
+                self.delay(Some(keyspace), cost(nanos_per_byte, bytes), Duration::MAX, why, step)
             }
             Pace::Stop { why } if no_stall => Err(Error::Busy { what: why }),
             Pace::Stop { why } => match self.wait_for_room(keyspace, why, step) {
@@ -201,9 +201,9 @@ impl Backpressure {
     /// On a full disk, background work may need a delete to go on. So deletes do not wait for it. The disk
     /// bounds their size.
     #[cold]
-    fn is_way_out(&self, keyspace: Option<&KeyspaceState>, ops: &Ops<'_>) -> bool {
-        let lacks_space = || self.store.health.full_disk.check().is_err_and(|error| error.is_out_of_space());
-        only_deletes(ops) && (lacks_space() || self.for_each_written(keyspace, check_room).is_err())
+    fn is_way_out(&self, keyspace: &KeyspaceState, ops: &Ops<'_>) -> bool {
+        let lacks_space = || self.store.disk.check().is_err_and(|error| error.is_out_of_space());
+        only_deletes(ops) && (lacks_space() || check_room(keyspace).is_err())
     }
 
     /// If writers are slowed, waits for the delay that a write of `bytes` bytes would get. Returns at once if
@@ -253,14 +253,15 @@ impl Backpressure {
         Stall { backpressure: self, why, began: self.store.env.monotonic() }
     }
 
-    /// Returns the keyspace in `ops` that slows writers most. `None` means that the caller must check all
-    /// keyspaces.
+    /// Returns the keyspace in `ops` that slows writers most. `None` means that none does.
     fn busiest(&self, ops: &Ops<'_>) -> Option<Arc<KeyspaceState>> {
         let keyspaces = self.keyspaces.read();
         if let Ops::Single(op) = ops {
             return keyspaces.by_id.get(&op.keyspace).cloned();
         }
-        if keyspaces.iter().len() <= FEW_KEYSPACES {
+        if keyspaces.iter().len() <= FEW_KEYSPACES
+            && keyspaces.iter().all(|one| self.pace_of(one) == Pace::Free)
+        {
             return None;
         }
         let named: BTreeSet<KeyspaceId> = ops.iter().map(|op| op.keyspace).collect();
@@ -303,7 +304,8 @@ impl Backpressure {
     ) -> Result<()> {
         // A store without threads does the same however fast it runs.
         let now = if self.workers.stepped { Duration::ZERO } else { self.opened.elapsed() };
-        let Some(wait) = std_lock(&self.schedules).entry(why).or_default().book(cost, patience, now) else {
+        let queue = (why, keyspace.filter(|_| is_debt(why)).map(|keyspace| keyspace.id));
+        let Some(wait) = std_lock(&self.schedules).entry(queue).or_default().book(cost, patience, now) else {
             return Ok(());
         };
         self.counters.slowed.fetch_add(1, Ordering::Relaxed);
@@ -328,52 +330,31 @@ impl Backpressure {
     }
 
     #[cold]
-    fn wait_for_room(
-        &self,
-        keyspace: Option<&KeyspaceState>,
-        why: &'static str,
-        step: Step<'_>,
-    ) -> Result<()> {
+    fn wait_for_room(&self, keyspace: &KeyspaceState, why: &'static str, step: Step<'_>) -> Result<()> {
         let began = self.store.env.monotonic();
         self.counters.stalls.fetch_add(1, Ordering::Relaxed);
-        self.for_each_written(keyspace, |keyspace| {
-            std_lock(&keyspace.backlog.lack_of_room).take();
-            Ok(())
-        })?;
+        std_lock(&keyspace.backlog.lack_of_room).take();
         loop {
             let seen = self.progress.count();
             self.store.health.check_writable()?;
-            if !matches!(self.pace(keyspace), Pace::Stop { .. }) {
+            if !matches!(self.pace_of(keyspace), Pace::Stop { .. }) {
                 break;
             }
             // If a flush is about to be tried, its outcome decides, and not an old error.
-            let full_disk = &self.store.health.full_disk;
-            if self.sealed_bytes() == 0 || !full_disk.is_retry_due(self.store.env.monotonic()) {
-                full_disk.check()?;
+            if self.sealed_bytes() == 0 || !self.store.disk.is_retry_due() {
+                self.store.disk.check()?;
             }
-            self.for_each_written(keyspace, check_room)?;
+            check_room(keyspace)?;
             if !self.workers.stepped {
                 self.workers.wake();
                 self.progress.wait(seen, None);
             } else if !step()? {
-                self.for_each_written(keyspace, check_room)?;
+                check_room(keyspace)?;
                 break;
             }
         }
         self.note_stall(why, began);
         Ok(())
-    }
-
-    /// Calls `check` for the keyspace of a write, or for all if that is not known.
-    fn for_each_written(
-        &self,
-        keyspace: Option<&KeyspaceState>,
-        check: fn(&KeyspaceState) -> Result<()>,
-    ) -> Result<()> {
-        match keyspace {
-            Some(keyspace) => check(keyspace),
-            None => self.keyspaces.read().iter().try_for_each(|keyspace| check(keyspace)),
-        }
     }
 
     fn note_stall(&self, reason: &'static str, began: Duration) {
@@ -386,7 +367,7 @@ impl Backpressure {
         self.sealed_bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes in the active memtables after the last write.
+    /// Bytes in the active memtables.
     pub(crate) fn active_bytes(&self) -> usize {
         self.filled.0.active_bytes.load(Ordering::Relaxed)
     }

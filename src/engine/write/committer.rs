@@ -29,6 +29,7 @@ use crate::error::{Error, Result};
 use crate::keyspaces::{KeyspaceState, Keyspaces};
 use crate::lock_order::{Guard, Ranked, rank};
 use crate::manifest::KeyspaceId;
+use crate::memtable::Spare;
 use crate::options::Durability;
 use crate::record::MAX_PAYLOAD_LEN;
 use crate::sync::{Condvar, Ordering, yield_now};
@@ -53,6 +54,7 @@ pub(crate) struct Committer {
     pub(crate) publish: PublishQueue,
     pub(crate) hidden: HiddenWrites,
     pub(crate) log: Log,
+    pub(crate) spare: Spare,
     pub(crate) requests: SyncRequests,
     /// The key locks that transactions take.
     pub(crate) locks: KeyLocks,
@@ -133,6 +135,7 @@ impl Committer {
             publish: PublishQueue::new(last_seqno),
             hidden: HiddenWrites::new(last_seqno),
             log,
+            spare: Spare::default(),
             requests: SyncRequests::default(),
             locks: KeyLocks::default(),
             reservations: Reservations::default(),
@@ -271,13 +274,13 @@ impl Committer {
                 self.hidden.hide(first_seqno..=ticket.last_seqno, lsn, demand.keyspaces())
             }
         }
-        let (mut watches, mut is_nearly_full, mut plans_sync) = (Vec::new(), false, false);
+        let (mut watches, mut wants_segment, mut plans_sync) = (Vec::new(), false, false);
         if needs.logged {
             if !state.watches.is_empty() {
                 let record = (state.log.segment, logged.start)..state.log.end();
                 watches = state.watches.tell(ops, first_seqno, record);
             }
-            is_nearly_full = state.log.has_become_nearly_full(logged.start, self.limits.segment_bytes);
+            wants_segment = (logged.start + 1..=state.log.offset).contains(&self.limits.next_segment_at);
             plans_sync = std::mem::take(&mut state.log.plans_sync);
         } else {
             watches = self.note_unlogged(&mut state, ops, first_seqno);
@@ -288,8 +291,8 @@ impl Committer {
         self.backpressure.set_active_bytes(state.active_bytes);
         self.backpressure.add_taken_bytes(needs.bytes);
         drop(state);
-        if is_nearly_full {
-            self.log.wants_rotation.store(true, Ordering::Relaxed);
+        if wants_segment {
+            self.log.wants_next.store(true, Ordering::Relaxed);
             self.workers.wake();
         }
         if plans_sync {
@@ -425,6 +428,7 @@ impl Committer {
         let id = keyspace.id;
         let bytes_of_others = state.active_bytes;
         state.active_bytes += bytes;
+        self.backpressure.set_active_bytes(state.active_bytes);
         let active =
             ActiveMemtable { keyspace, mem, first_segment, last_unlogged: None, bytes, bytes_of_others };
         state.active.insert(id, active);
@@ -436,12 +440,8 @@ impl Committer {
         state.expiry_conflicts.forget(id);
         if let Some(active) = state.active.remove(&id) {
             state.active_bytes = state.active_bytes.saturating_sub(active.bytes);
+            self.backpressure.set_active_bytes(state.active_bytes);
         }
-    }
-
-    /// The bytes in active memtables.
-    pub(crate) fn active_bytes(&self) -> usize {
-        self.state.lock().active_bytes
     }
 
     /// Blocks new writes until the guard is dropped. Returns once all writes in progress are visible.

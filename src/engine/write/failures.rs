@@ -1,7 +1,7 @@
 //! How a failure changes the store's [health](crate::context::Health), and who is told.
 
 use super::committer::Committer;
-use crate::context::{Retry, StoreContext};
+use crate::context::StoreContext;
 use crate::error::Error;
 use crate::event::Event;
 
@@ -42,7 +42,7 @@ impl Committer {
     /// [shortage](Error::is_shortage), the store stays writable: incomplete tables have been removed, and the
     /// work is repeated later.
     pub(crate) fn background_failed(&self, error: &Error) {
-        let StoreContext { env, dir, versions, events, health, .. } = &*self.store;
+        let StoreContext { versions, events, health, disk, .. } = &*self.store;
         match error {
             // These are not new failures: the work was stopped, or the reason was reported when the store
             // became read-only.
@@ -50,28 +50,13 @@ impl Committer {
             _ if error.is_shortage() && health.check_writable().is_err() => {}
             _ if error.is_shortage() && versions.is_short() => self.run_short(error),
             _ if error.is_shortage() && !versions.has_failed() => {
-                let retry = if error.is_out_of_space() {
-                    Retry::after_pause(env.monotonic(), env.free_space(dir))
-                } else {
-                    Retry::soon(env.monotonic())
-                };
-                if health.full_disk.begin(error, Some(retry)) {
+                if disk.note_misfit(error) {
                     events.report(&error);
                 }
                 // Writers that wait for this work get the error.
                 self.backpressure.progress.signal();
             }
             _ => self.fail(error),
-        }
-    }
-
-    /// Ends a pause of flushes and compactions if the disk has more space now.
-    pub(crate) fn look_for_space(&self) {
-        let StoreContext { env, dir, health, .. } = &*self.store;
-        if health.full_disk.is_full()
-            && let Some(free) = env.free_space(dir)
-        {
-            health.full_disk.note_free_space(free);
         }
     }
 }

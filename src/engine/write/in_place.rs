@@ -24,6 +24,9 @@ use std::ops::Range;
 /// left.
 const PREPARE_EVERY: u64 = if cfg!(loom) { 1 } else { 4 << 10 };
 
+/// Pages are prepared for the memtables of so many keyspaces. With more, few memtables grow large.
+const MAX_GROWING: usize = 64;
+
 /// Whether the writer of these bytes has that duty.
 #[inline]
 pub(super) fn must_prepare(written: &Range<u64>) -> bool {
@@ -78,7 +81,7 @@ impl Committer {
 
     /// The position up to which the log must be written for all visible commits. 0 if their writers have done
     /// that.
-    pub(super) fn unwritten_end(&self) -> Lsn {
+    pub(crate) fn unwritten_end(&self) -> Lsn {
         let buffer = &self.state.lock().log;
         if buffer.lease.is_some() && buffer.records.is_empty() { 0 } else { buffer.appended }
     }
@@ -118,13 +121,20 @@ impl Committer {
         }
     }
 
-    /// Takes the preparation of pages off the writers. Only a store with a sync thread of its own does this.
+    /// Takes the preparation of pages off the writers, for the log and for memtables. Only a store with a
+    /// sync thread of its own does this.
     pub(super) fn prepare_ahead(&self) {
         let Some(writer) = &self.log.writer else { return };
         let segment = writer.lock().segment.clone();
         if let Some(pages) = segment.ready_pages() {
             pages.prepare_ahead();
         }
+        let growing = {
+            let state = self.state.lock();
+            let memtables = state.active.values().take(MAX_GROWING).map(|active| &active.mem);
+            Vec::from_iter(memtables.filter(|memtable| memtable.takes_huge_pages()).cloned())
+        };
+        growing.iter().for_each(|memtable| memtable.populate_ahead());
     }
 
     /// Returns the number of the segment that is being written, and how many of its bytes are written. `None`

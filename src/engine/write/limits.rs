@@ -11,6 +11,8 @@ pub(crate) struct WriteLimits {
     pub(crate) batch_bytes: usize,
     /// A log segment is closed before a record would make it longer than this.
     pub(crate) segment_bytes: u64,
+    /// From this length of a segment on, the next one is prepared, and the seal of a full memtable closes it.
+    pub(crate) next_segment_at: u64,
     /// A memtable is sealed when its unflushed entries keep more than this many bytes of the log on disk.
     pub(crate) log_bytes: u64,
     /// Whether the log stays unsynced for at most a second.

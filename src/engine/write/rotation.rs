@@ -5,10 +5,10 @@
 //! may need, oldest first, and then the current segment. A segment that is removed before the next sync never
 //! reaches the device.
 //!
-//! Writers should not wait for a new file. So background work [prepares](Committer::rotate_early) the next
-//! segment when the current one is nearly full, and switches to it. If a writer fills the segment before
-//! that, it closes the segment and continues in the log's buffer. The thread that writes the buffer then
-//! creates the file.
+//! Writers should not wait for a new file, so background work [prepares](Committer::prepare_next_segment) it.
+//! While there are writers, they alone switch to it: when a segment is full, and when they seal a full
+//! memtable. A thread of low priority would keep them waiting if it lost its core meanwhile. If no segment is
+//! prepared in time, the thread that writes the log's buffer creates the file.
 
 use super::commit_state::CommitState;
 use super::committer::Committer;
@@ -137,43 +137,37 @@ impl Committer {
         self.rotate_if(|_| true)
     }
 
-    /// If the current segment is nearly full, prepares the next one and switches to it. Called by background
-    /// work.
+    /// Prepares the next segment, if a writer has asked for that. Called by background work.
     ///
     /// # Errors
     /// `Io` if the log or the MANIFEST could not be written. The store is then read-only. `ReadOnly` or
     /// `Closed` if the store was already read-only or closed.
-    pub(crate) fn rotate_early(&self) -> Result<()> {
-        let Some(writer) = &self.log.writer else { return Ok(()) };
-        let (current, next) = {
-            // The writer switches files only under its lock. If the writer is on the newest segment, that
-            // segment's file exists, and it is safe to create the next one.
-            let writer = writer.lock();
-            let mut state = self.state.lock();
-            let buffer = &mut state.log;
-            let is_due = buffer.holds_records() && buffer.is_nearly_full(self.limits.segment_bytes);
-            if !is_due || writer.segment.number() != buffer.segment {
-                // Update the flag under the commit lock, because writers fill the segment under that lock.
-                self.log.wants_rotation.store(is_due, Ordering::Relaxed);
-                return Ok(());
-            }
-            let next = *buffer.next.get_or_insert_with(|| self.store.versions.new_file_number());
-            (buffer.segment, next)
-        };
-        self.store.health.check_writable()?;
-        if !self.prepare_segment(next, current)? {
+    pub(crate) fn prepare_next_segment(&self) -> Result<()> {
+        if !self.log.wants_next.load(Ordering::Relaxed) {
             return Ok(());
         }
-        self.rotate_if(|state| state.log.segment == current)
+        self.store.health.check_writable()?;
+        let (current, next) = {
+            let buffer = &mut self.state.lock().log;
+            // The next file may be created only when that of the newest segment exists.
+            if self.current_segment() != buffer.segment {
+                return Ok(());
+            }
+            self.log.wants_next.store(false, Ordering::Relaxed);
+            if buffer.offset < self.limits.next_segment_at {
+                return Ok(());
+            }
+            (buffer.segment, *buffer.next.get_or_insert_with(|| self.store.versions.new_file_number()))
+        };
+        self.prepare_segment(next, current)
     }
 
-    /// Prepares segment `next`, the only possible successor of `current`. Returns whether a segment is
-    /// prepared.
-    fn prepare_segment(&self, next: u64, current: u64) -> Result<bool> {
+    /// Prepares segment `next`, the only possible successor of `current`.
+    fn prepare_segment(&self, next: u64, current: u64) -> Result<()> {
         let mut prepared = self.log.next.lock();
         // Stop if a writer has closed the segment, or if another thread has prepared the next one.
         if self.state.lock().log.next != Some(next) || prepared.is_some() {
-            return Ok(prepared.is_some());
+            return Ok(());
         }
         let created = match self.create_segment(next, current) {
             Ok(created) => created,
@@ -185,12 +179,12 @@ impl Committer {
                 } else {
                     self.store.events.report(&error)
                 }
-                return Ok(false);
+                return Ok(());
             }
         };
         self.record_segment(next).inspect_err(|error| self.background_failed(error))?;
         *prepared = Some(created);
-        Ok(true)
+        Ok(())
     }
 
     /// Makes the store writable again if a full disk was the only reason for it to be read-only, and there is

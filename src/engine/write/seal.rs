@@ -27,12 +27,26 @@ const WORTH_IF_SCARCE: u64 = 4 << 10;
 const SHORTER_IF_PACKED: u64 = 8;
 
 impl Committer {
-    /// Seals the largest memtable.
+    /// Seals the largest memtable. Also goes on in the next segment if that is prepared, so that the flush
+    /// can remove the memtable's log.
     pub(super) fn seal_largest(&self, state: &mut CommitState) {
-        if let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.bytes) {
-            largest.keyspace.activity.note_seal(true);
-            self.seal_locked(state, id);
+        let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.bytes) else { return };
+        largest.keyspace.activity.note_seal(true);
+        let capacity = self.limits.memtable_capacity(0);
+        // A reused arena takes its memory however little is written to it, so only one may be active.
+        let may_reuse = self.is_worth_an_arena(largest.bytes)
+            && !state.active.iter().any(|(&other, active)| other != id && active.mem.is_reused);
+        let reused = if may_reuse { self.spare.take(capacity) } else { None };
+        if state.log.next.is_some() && self.log.prepared_segment().is_some() {
+            state.log.rotate(|| self.store.versions.new_file_number());
         }
+        self.replace_memtable(state, id, reused.unwrap_or_else(|| Memtable::new(capacity)));
+    }
+
+    /// Whether a keyspace whose memtable has reached so many bytes gains from a
+    /// [spare](crate::memtable::Spare) arena. The budget of a pool has no room for one in each store.
+    pub(crate) fn is_worth_an_arena(&self, bytes: usize) -> bool {
+        bytes >= self.limits.memtable_bytes / 2 && !self.workers.are_shared
     }
 
     /// Like [`seal_largest`](Committer::seal_largest), for a caller without the commit lock.
@@ -40,7 +54,6 @@ impl Committer {
         let mut state = self.state.lock();
         if state.active_bytes > 0 {
             self.seal_largest(&mut state);
-            self.backpressure.set_active_bytes(state.active_bytes);
         }
     }
 
@@ -76,6 +89,7 @@ impl Committer {
         state.active_bytes = state.active_bytes.saturating_sub(active.bytes);
         (active.bytes, active.bytes_of_others) = (0, state.active_bytes);
         self.backpressure.add_sealed_bytes(sealed.bytes);
+        self.backpressure.set_active_bytes(state.active_bytes);
         active.keyspace.seal(sealed, fresh);
         self.workers.wake();
     }
@@ -115,6 +129,9 @@ impl Committer {
     pub(crate) fn take_value_segments(&self, sealed: &[Sealed]) -> Result<Vec<ValueSegment>> {
         let first = sealed.iter().find_map(|sealed| sealed.first_segment);
         let (Some(first), Some(last)) = (first, sealed.last()) else { return Ok(Vec::new()) };
+        if self.state.lock().log.value_segments.is_empty() {
+            return Ok(Vec::new());
+        }
         // After this, the next segment says where the records of each end.
         self.write_to_os(last.lsn)?;
         let is_theirs = |one: &mut ValueSegment| one.number >= first && one.seqnos.end <= last.seqno + 1;

@@ -93,8 +93,8 @@ impl Committer {
     }
 
     /// The body of the sync thread, which makes submitted writes durable. It also prepares pages of the log,
-    /// and resumes writing when a full disk has space again.
-    pub(crate) fn run_sync_thread(&self) {
+    /// and resumes writing when a full disk has space again. `prepare` does what else writers will soon need.
+    pub(crate) fn run_sync_thread(&self, prepare: impl Fn()) {
         debug_assert_eq!(self.store.env.background(), Background::Threads);
         loop {
             let (wanted, wants_pages) = {
@@ -129,6 +129,7 @@ impl Committer {
             }
             if wants_pages {
                 self.prepare_ahead();
+                prepare();
             }
             // A failure on any thread makes the store read-only. The sync thread then reports the failure to
             // the callbacks and exits. If the disk was merely full, it keeps trying to resume instead.

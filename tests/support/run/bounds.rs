@@ -212,15 +212,18 @@ impl World {
 
     /// Counts what the store has done since it was opened.
     pub(super) fn note_stats(&self) {
+        const CLIPPED: &[u8] = b"clipped";
         let Some(stats) = self.db.as_ref().map(|db| db.stats()) else { return };
         count("hits of cached pairs", stats.pair_cache_hits);
         count("flushes", stats.flushes);
         count("compactions", stats.compactions);
-        let is_adopted =
-            |path: &str| self.env.read_file(path).is_ok_and(|bytes| bytes.starts_with(b"ESKERLOG"));
-        let adopted =
-            self.env.files().into_iter().filter(|(path, _)| path.ends_with(".sst") && is_adopted(path));
-        count("adopted segments", adopted.count() as u64);
+        let tables = self.env.files().into_iter().filter(|(path, _)| path.ends_with(".sst"));
+        for bytes in tables.filter_map(|(path, _)| self.env.read_file(path).ok()) {
+            count("adopted segments", bytes.starts_with(b"ESKERLOG").into());
+            // The name of a property, which is near the end.
+            let is_of_step = bytes.windows(CLIPPED.len()).rev().take(2048).any(|name| name == CLIPPED);
+            count("clipping steps", is_of_step.into());
+        }
         count("value tables", stats.keyspaces.iter().map(|keyspace| keyspace.value_tables).sum());
         count(
             "trees of five levels or more",

@@ -17,15 +17,20 @@
 //!   L6       200       -   260, 150
 //! ```
 
-use super::leveled::Leveled;
+use super::leveled::{LAST, Leveled};
 use super::stack::Stack;
-use super::{Choice, InputRun, Pick, Reason, l0};
+use super::{Choice, InputRun, Pick, Reason, l0, sizes};
 use crate::manifest::Totals;
 use crate::tables::MIN_CREDIT;
 use std::cell::Cell;
 
 /// A stack is tiny if its compaction rewrites this many times its size.
 const TINY: u64 = 64;
+
+/// The credit of a run counts up to this many times its size, or else for one table or `CHEAP_BYTES`. So what
+/// reads cause to be rewritten has a bound in what was written.
+const MAX_CREDIT: u64 = 16;
+const CHEAP_BYTES: u64 = 4 << 20;
 
 /// The rent of a dead byte begins at this, so a compaction that nobody reads for runs once half of its input
 /// is dead.
@@ -88,7 +93,12 @@ fn dead_bytes(Leveled { version, context, .. }: &Leveled<'_>, stack: &Stack, nex
 }
 
 fn credit_of(leveled: &Leveled<'_>, runs: &[InputRun]) -> u64 {
-    runs.iter().flat_map(|run| &run.tables).map(leveled.context.credit).fold(0, u64::saturating_add)
+    let least = sizes::within_share(leveled.table_bytes(LAST), leveled.version).max(CHEAP_BYTES);
+    let of_run = |run: &InputRun| {
+        let credit = run.tables.iter().map(leveled.context.credit).fold(0, u64::saturating_add);
+        credit.min(run.bytes().saturating_mul(MAX_CREDIT).max(least))
+    };
+    runs.iter().map(of_run).fold(0, u64::saturating_add)
 }
 
 /// The keys of a tiny stack get tables of their own. If they are written again, their next compaction is tiny

@@ -7,10 +7,10 @@
 use super::leveled::Leveled;
 use super::stack::Stack;
 use super::value_gc::ValueGc;
-use super::{Choice, Pick, PickContext, Reason, by_age, entry_expiry, l0, tiered};
-use crate::compaction::dead_space::DELETE_BYTES;
+use super::{Choice, Pick, PickContext, Reason, by_age, clipped, entry_expiry, l0, tiered};
 use crate::manifest::{FileMeta, Version};
 use crate::options::CompactionStrategy;
+use crate::space::DELETE_BYTES;
 use std::sync::Arc;
 
 /// See the head of this file.
@@ -29,7 +29,9 @@ impl ForSpace<'_> {
     pub(crate) fn pick(&self) -> Option<Pick> {
         let can_run = |choice: &Choice| self.context.can_run(choice);
         // Values that an upper run hides would be moved in vain, so they come last.
-        let choice = (self.compaction().filter(can_run))
+        let clipped = clipped::pick(self.version, self.context).map(|pick| pick.choice);
+        let choice = (clipped.filter(|choice| !choice.tables().any(|table| (self.is_kept)(table))))
+            .or_else(|| self.compaction().filter(can_run))
             .or_else(|| self.rewrite())
             .or_else(|| self.move_values().filter(can_run))?;
         Some(Pick { choice, reason: Reason::FullDisk, score: 1.0 })

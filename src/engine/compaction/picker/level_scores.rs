@@ -13,6 +13,9 @@ const FOR_READERS: f64 = 0.9;
 /// Dead entries alone make a stack no more urgent than this.
 const MAX_FOR_SPACE: f64 = 1.5;
 
+/// A stack is compacted for space only if it has this share of the allowed dead bytes by itself.
+const MIN_OWN_SHARE: f64 = 0.25;
+
 /// Deletes go down once they may delete 1/`WORTH` of the entries that they meet.
 const WORTH: u64 = 10;
 
@@ -40,9 +43,12 @@ impl Leveled<'_> {
         let context = self.context;
         let by_depth = stack.depth() as f64 / full_depth(self.ratio) as f64;
         // The last level alone shows that most stacks are not due, and it has only one run to search.
-        let mut by_space = self.score_by_space(stack, stack.span.totals_in(&self.version.levels[LAST]));
-        if by_space >= 1.0 {
-            by_space = self.score_by_space(stack, stack.below(self.version));
+        let last = stack.span.totals_in(&self.version.levels[LAST]);
+        let mut by_space = self.score_by_space(stack, last);
+        if by_space >= MIN_OWN_SHARE {
+            let below = stack.below(self.version);
+            by_space =
+                self.score_by_space(stack, below).max(self.score_with_those_between(stack, below, last));
         }
         let calm_depth = if context.is_idle { 2 } else { self.l0_trigger.max(2) };
         if by_space >= 1.0 {
@@ -68,6 +74,18 @@ impl Leveled<'_> {
         let deleted = stack.totals.deletes as f64 / below.entries.max(1) as f64;
         let covered = self.context.covered(stack.tables()) as f64 / below.bytes_with_values() as f64;
         overwritten.max(deleted).max(covered) * self.space_per_dead_byte()
+    }
+
+    /// At least 1 if a stack and the levels between hide too much of the `last` one together. Otherwise each
+    /// level could hide its share of the dead data of the next.
+    fn score_with_those_between(&self, stack: &Stack, below: Totals, last: Totals) -> f64 {
+        let Some(overwrites) =
+            self.context.overwrites.filter(|_| self.context.expects_runs && last.bytes > 0)
+        else {
+            return 0.0;
+        };
+        let upper = stack.totals.bytes + below.bytes - last.bytes;
+        overwrites * upper as f64 / last.bytes as f64 * self.space_per_dead_byte()
     }
 
     /// The compaction for a stack that is due, if one can run now.

@@ -12,6 +12,8 @@
 //!   run stays sorted.
 //! - It stays out of the [regions](Region) of the compactions that are running.
 
+pub(crate) mod clipped;
+mod compaction;
 mod cost_model;
 mod cuts;
 mod delete_only;
@@ -36,6 +38,7 @@ mod tiered;
 mod ttl_drop;
 mod value_gc;
 
+pub(crate) use compaction::Compaction;
 pub(crate) use drop_range::tables_within;
 pub(crate) use full_disk::ForSpace;
 pub(crate) use invariants::check;
@@ -43,10 +46,10 @@ pub(crate) use leveled::full_depth;
 pub(crate) use manual::ManualPlan;
 pub(crate) use pack::SPARE_RUNS;
 pub(crate) use region::Region;
-pub(crate) use sizes::largest_compaction;
+pub(crate) use sizes::{largest_compaction, within_share};
 
 use super::layout::same_layout;
-use super::{Cuts, Dead, Expired};
+use super::{Dead, Expired};
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, Level, SortedRun, Totals, Version};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::value_tables::Moves;
@@ -55,7 +58,6 @@ use esker_table::{Fragments, SeqNo};
 use leveled::Leveled;
 use region::Age;
 use std::cmp::{Reverse, max_by_key, min_by_key};
-use std::ops::Range;
 use std::sync::Arc;
 use value_gc::ValueGc;
 
@@ -227,6 +229,8 @@ pub(crate) enum Reason {
     Rescue,
     /// Many small tables lie side by side.
     SmallTables,
+    /// An interrupted compaction has left a table clipped.
+    Clipped,
     /// The disk is nearly full.
     FullDisk,
     /// A caller asked for the compaction.
@@ -252,6 +256,7 @@ impl Reason {
             Reason::OldKey => "a table with an old key",
             Reason::Rescue => "a table that only memory has intact",
             Reason::SmallTables => "many small tables",
+            Reason::Clipped => "the rest of an interrupted compaction",
             Reason::FullDisk => "dead space on a full disk",
             Reason::Manual => "asked for",
         }
@@ -292,72 +297,6 @@ impl InputRun {
 
     fn bytes(&self) -> u64 {
         self.tables.iter().map(|t| t.size).sum()
-    }
-}
-
-/// A compaction that rewrites tables into new ones.
-#[derive(Clone, Debug)]
-pub(crate) struct Compaction {
-    /// Newest first.
-    pub(crate) inputs: Vec<InputRun>,
-    pub(crate) output_level: usize,
-    /// The run that the output tables join or form.
-    pub(crate) output_run: u64,
-    /// The target size of an output table.
-    pub(crate) table_bytes: u64,
-    pub(crate) cuts: Cuts,
-    pub(crate) moves: Moves,
-}
-
-impl Compaction {
-    /// A compaction of `inputs` into a level and a run.
-    pub(crate) fn new(
-        inputs: Vec<InputRun>,
-        (output_level, output_run): (usize, u64),
-        table_bytes: u64,
-    ) -> Compaction {
-        Compaction {
-            inputs,
-            output_level,
-            output_run,
-            table_bytes,
-            cuts: Cuts::default(),
-            moves: Moves::default(),
-        }
-    }
-
-    /// The runs of `version` that are older than the inputs, each with the indexes of the tables that overlap
-    /// them. The compaction must keep a delete if one of these tables may hold its key.
-    pub(crate) fn below<'v>(&self, version: &'v Version) -> Vec<(&'v SortedRun, Range<usize>)> {
-        let (Some(oldest), Some(span)) = (self.inputs.last(), TableSpan::of_inputs(&self.inputs)) else {
-            return Vec::new();
-        };
-        by_age(version)
-            .filter(|(level, run)| is_older((*level, run.id), (oldest.level, oldest.run)))
-            .map(|(_, run)| (run, run.indexes_in(&span.start, &span.end)))
-            .filter(|(_, indexes)| !indexes.is_empty())
-            .collect()
-    }
-
-    /// The most threads that the compaction can keep busy. Each should write at least two tables.
-    pub(crate) fn max_subcompactions(&self) -> usize {
-        (self.bytes() / self.table_bytes / 2).max(1) as usize
-    }
-
-    /// All input tables.
-    pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
-        self.inputs.iter().flat_map(|r| &r.tables)
-    }
-
-    /// The number of bytes to read.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.inputs.iter().map(InputRun::bytes).sum()
-    }
-
-    /// The most bytes that it moves out of value tables.
-    pub(crate) fn moved_bytes(&self) -> u64 {
-        let shares = self.tables().flat_map(|table| table.pointers.shares());
-        shares.filter(|(number, _)| self.moves.out_of.contains(number)).map(|(_, bytes)| bytes).sum()
     }
 }
 
@@ -441,6 +380,9 @@ impl Choice {
 
     /// The edit that replaces the inputs by the moved tables, or by those that a compaction has `written`.
     pub(crate) fn edit(&self, id: KeyspaceId, written: Vec<AddedFile>) -> KeyspaceEdit {
+        if let Choice::Compact(step @ Compaction { end: Some(_), .. }) = self {
+            return step.edit_of_step(id, written);
+        }
         let mut added = written;
         if let Choice::Move { inputs, to_level, to_runs } = self {
             for (input, &run) in inputs.iter().zip(to_runs) {
@@ -523,6 +465,9 @@ pub(crate) fn only_drops(version: &Version, context: &PickContext<'_>) -> Option
 fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     if let Some(drop) = delete_only::pick(version, context).or_else(|| ttl_drop::pick(version, context)) {
         return Some(drop);
+    }
+    if let Some(rewrite) = clipped::pick(version, context) {
+        return Some(rewrite);
     }
     let can_start = |pick: &Pick| context.can_start(pick);
     let expired_entries = || entry_expiry::pick(version, context).filter(can_start);

@@ -12,6 +12,11 @@ const FEW_TABLES: u64 = 256;
 /// A small budget does not make tables smaller than this.
 const MIN_TABLE_BYTES: u64 = 2 << 20;
 
+/// A table has at most 1/`SHARE` of its keyspace, unless that is less than `MIN_SHARED_BYTES`. A compaction
+/// in steps needs room for about two tables.
+const SHARE: u64 = 16;
+const MIN_SHARED_BYTES: u64 = 4 << 20;
+
 /// From this many tables in a level on, they grow further, up to `MAX_GROWTH` times that size.
 const MANY_TABLES: u64 = 1024;
 const MAX_GROWTH: u64 = 8;
@@ -50,6 +55,11 @@ pub(super) fn table_bytes(level_bytes: u64, version: &Version, context: &PickCon
     (level_bytes / MANY_TABLES).min(most).max(usual).max(1)
 }
 
+/// Limits a size of tables to their share of the keyspace.
+pub(crate) fn within_share(table_bytes: u64, version: &Version) -> u64 {
+    table_bytes.min((version.totals().bytes / SHARE).max(MIN_SHARED_BYTES))
+}
+
 /// The size of a compaction that pickers try not to exceed.
 pub(super) fn usual_compaction(version: &Version, context: &PickContext<'_>) -> u64 {
     table_bytes(version.totals().bytes, version, context).saturating_mul(TABLES_A_COMPACTION)
@@ -60,7 +70,7 @@ pub(super) fn l0_compaction(context: &PickContext<'_>) -> u64 {
     context.memtable_bytes.max(MIN_TABLE_BYTES) * MEMTABLES_A_COMPACTION
 }
 
-/// A compaction that is larger than this runs in slices.
+/// A compaction that is larger than this runs in slices, unless it can run in steps.
 pub(crate) fn largest_compaction(version: &Version, context: &PickContext<'_>) -> u64 {
     usual_compaction(version, context).saturating_mul(2).max(context.memtable_bytes * MEMTABLES_A_COMPACTION)
 }

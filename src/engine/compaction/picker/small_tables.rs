@@ -116,8 +116,8 @@ fn join_runs(runs: &[SortedRun], context: &PickContext<'_>, full: u64, count: us
 
 /// The most bytes of a joined table.
 fn joined_bytes(version: &Version, context: &PickContext<'_>) -> u64 {
-    let full =
-        sizes::table_bytes(version.totals().bytes, version, context).min((context.free_bytes)() / MIN_ROOM);
+    let full = sizes::within_share(sizes::table_bytes(version.totals().bytes, version, context), version);
+    let full = full.min((context.free_bytes)() / MIN_ROOM);
     let is_fifo = matches!(context.options.compaction, CompactionStrategy::Fifo { .. });
     if is_fifo || context.options.ttl_millis().is_some() {
         full.min((version.totals().bytes_with_values() / DROPPED_SHARE).max(MIN_DROPPED))

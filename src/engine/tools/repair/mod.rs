@@ -26,11 +26,12 @@ use super::table_writer::Output;
 use crate::encryption::{Keys, MasterKey};
 use crate::env::LocalEnv;
 use crate::fs::filename::{FileName, LOST};
-use crate::fs::{Env, LendingEnv, LockMode, ReserveFile, foreign, refuses_links};
+use crate::fs::{Env, LockMode, foreign, refuses_links};
 use crate::key_file;
 use crate::manifest::{self, KeyspaceRecord, StoreState, VersionEdit, VersionSet};
 use crate::options::Recovery;
 use crate::salvage::{Candidate, Scratch};
+use crate::space::{Disk, LendingEnv};
 use crate::store::{Settings, directory, known_log};
 use crate::tables::FormatRegistry;
 use crate::value_tables::ValueRepair;
@@ -143,9 +144,9 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     let _lock = directory::lock(&*env, dir, LockMode::Exclusive)?;
     // A restore may have begun and failed since the first look.
     directory::refuse_half_restored(dir, &directory::names_in(&*env, dir)?)?;
-    let reserve = ReserveFile::new(env.clone(), dir);
-    reserve.open();
-    let env = LendingEnv::wrap(env, reserve);
+    let disk = Disk::new(env.clone(), dir);
+    disk.open();
+    let env = LendingEnv::wrap(env, disk);
     let mut formats = FormatRegistry::builtin();
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
     let keys = key_file::load(&*env, dir, options.encryption_key.as_ref(), false)?;

@@ -5,7 +5,7 @@ use super::{Repair, Result};
 use crate::entry::{is_lasting, is_operand};
 use crate::fs::filename::FileName;
 use crate::manifest::{
-    AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
+    AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, Stamp, StoreState, VersionEdit,
 };
 use crate::salvage::{Candidate, DamagedTable, Entry, Merge, Rewrite, Sorted, clip};
 use crate::sorted::{FlatMap, sort_by_key};
@@ -13,7 +13,7 @@ use crate::tools::table_writer::TABLE_BYTES;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{Fragments, Kind, RangeTombstone, SeqNo, Slice, Trailer};
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -242,6 +242,7 @@ impl Repair<'_> {
         // Without a list of the tables, nothing shows that all are there.
         self.report.has_losses = true;
         self.guess_ingested();
+        self.restore_clips();
         let records = self.records();
         let losses = self.report_unusable();
         let mut edit = VersionEdit {
@@ -307,6 +308,35 @@ impl Repair<'_> {
                 }
             }
             newest = newest.max(self.candidates[&number].seqnos().1);
+        }
+    }
+
+    /// Clips the inputs of the steps of compactions, as their outputs tell. The clipped parts may have pairs
+    /// whose deletes are gone. An output under its temporary name proves nothing, because the other outputs
+    /// of its step may be unfinished.
+    fn restore_clips(&mut self) {
+        let now = self.output.env.now_millis();
+        let meta_of = |table: &Candidate| {
+            table.known.clone().or_else(|| table.describe(now, self.output.guard(table.number)).map(Arc::new))
+        };
+        let mut starts: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
+        for output in self.candidates.values().filter(|table| table.name == FileName::Table(table.number)) {
+            let Some((properties, meta)) = output.properties().zip(meta_of(output)) else { continue };
+            for input in Stamp::clipped_by(properties).filter(|&input| input < output.number) {
+                let start = starts.entry(input).or_default();
+                *start = meta.end().max(std::mem::take(start));
+            }
+        }
+        for (number, start) in starts {
+            let Some(mut input) = self.candidates.remove(&number) else { continue };
+            match meta_of(&input).map(|meta| meta.clipped_at(&start)) {
+                // All of it is replaced.
+                Some(None) => drop(self.known.tables.remove(&number)),
+                clipped => {
+                    input.known = clipped.flatten();
+                    self.candidates.insert(number, input);
+                }
+            }
         }
     }
 

@@ -33,12 +33,6 @@ pub(crate) fn clear_for_reuse(records: &mut Vec<u8>) {
     records.clear();
 }
 
-/// The length at which a segment is nearly full.
-#[inline]
-fn nearly_full(segment_bytes: u64) -> u64 {
-    segment_bytes / 4 * 3
-}
-
 /// An end of the log, to which it can be [taken back](LogBuffer::take_back).
 pub(crate) struct EndMark {
     offset: u64,
@@ -135,17 +129,6 @@ impl LogBuffer {
     pub(crate) fn is_full(&self, payload_len: usize, segment_bytes: u64) -> bool {
         let end = self.offset + (MAX_RECORD_HEADER_LEN + payload_len) as u64;
         self.holds_records() && end > segment_bytes
-    }
-
-    /// Whether the segment is so long that background work should prepare the next one.
-    pub(crate) fn is_nearly_full(&self, segment_bytes: u64) -> bool {
-        self.offset >= nearly_full(segment_bytes)
-    }
-
-    /// Whether the last record, which begins at `start`, has made the segment nearly full.
-    #[inline]
-    pub(crate) fn has_become_nearly_full(&self, start: u64, segment_bytes: u64) -> bool {
-        self.is_nearly_full(segment_bytes) && start < nearly_full(segment_bytes)
     }
 
     /// Whether the segment has records besides its link. A segment without such records never counts as full,

@@ -26,8 +26,8 @@ pub(crate) struct Log {
     pub(crate) current: AtomicU64,
     /// The next segment, if background work has prepared it.
     pub(crate) next: Ranked<Option<Segment>, { rank::NEXT_SEGMENT }>,
-    /// Whether background work should check if the next segment must be prepared.
-    pub(crate) wants_rotation: AtomicBool,
+    /// Whether background work should prepare the next segment.
+    pub(crate) wants_next: AtomicBool,
     /// Closed segments that are still on disk, and their lengths. No other lock is taken under this one.
     pub(crate) closed: std::sync::Mutex<BTreeMap<u64, u64>>,
     /// Closed segments whose files still have preallocated zeros after their records. No other lock is taken
@@ -63,7 +63,7 @@ impl Log {
             synced: AtomicU64::new(0),
             sync_turn: SyncTurn::default(),
             next: Ranked::new(None),
-            wants_rotation: AtomicBool::new(true),
+            wants_next: AtomicBool::new(false),
             closed: std::sync::Mutex::new(closed),
             untrimmed: std::sync::Mutex::default(),
             open_files: OpenFiles::default(),
@@ -77,6 +77,11 @@ impl Log {
     /// The number of the segment that is being written. `None` if the log is read-only.
     pub(crate) fn written_segment(&self) -> Option<u64> {
         Some(self.writer.as_ref()?.lock().segment.number())
+    }
+
+    /// The number of the next segment, if it is prepared.
+    pub(crate) fn prepared_segment(&self) -> Option<u64> {
+        self.next.try_lock()?.as_ref().map(Segment::number)
     }
 
     /// The number of the oldest segment on disk. `None` if the log is read-only. It does not wait for the

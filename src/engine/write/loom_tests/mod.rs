@@ -135,15 +135,17 @@ fn loom_records_claim_nothing_of_another_segment() {
     });
 }
 
-/// Background work closes a nearly full segment, unless writers fill it first.
+/// Background work prepares the successor of a nearly full segment, unless writers need it first.
 #[test]
-fn loom_a_segment_is_left_in_the_background_or_by_who_fills_it() {
-    static LEFT: AtomicUsize = AtomicUsize::new(0);
+fn loom_a_segment_is_created_in_the_background_or_by_who_needs_it() {
+    static PREPARED: AtomicUsize = AtomicUsize::new(0);
     let setup = Setup { segment_bytes: 120, ..Setup::default() };
     let tend: fn(&Store) = |store| {
-        let before = store.log.segments();
-        store.committer.rotate_early().unwrap();
-        LEFT.fetch_add(usize::from(store.log.segments() > before), Ordering::Relaxed);
+        // Loom does not know the flag that asks for a segment. The lock lets it run the writers first.
+        drop(store.committer.state.lock());
+        store.committer.prepare_next_segment().unwrap();
+        let is_prepared = store.committer.log.prepared_segment().is_some();
+        PREPARED.fetch_add(usize::from(is_prepared), Ordering::Relaxed);
     };
     let two: fn(&Store) = |store| {
         store.write(Buffered);
@@ -153,10 +155,10 @@ fn loom_a_segment_is_left_in_the_background_or_by_who_fills_it() {
         let (acknowledged, refused) = *std_lock(&store.outcome);
         assert_eq!((store.log.records(), refused), (acknowledged, 0));
     };
-    // There is space for two records, so only background work closes the segment.
+    // There is space for two records, so only background work creates another segment.
     check(3, setup, [two, tend], after);
     check(2, setup, [buffered, synced, tend], after);
-    assert!(LEFT.load(Ordering::Relaxed) > 0, "background work never left it");
+    assert!(PREPARED.swap(0, Ordering::Relaxed) > 0, "background work never prepared one");
     // There is no space for a third record.
     let three: fn(&Store) = |store| {
         store.write(Buffered);
@@ -167,6 +169,7 @@ fn loom_a_segment_is_left_in_the_background_or_by_who_fills_it() {
         assert_eq!(store.log.records(), 3);
         assert!(store.log.segments() > 1);
     });
+    assert!(PREPARED.load(Ordering::Relaxed) > 0, "no writer ever found one prepared");
 }
 
 /// [`Store::write`] checks acknowledgements and errors as they happen. This checks that no writer is left
@@ -222,7 +225,7 @@ fn loom_syncs_are_shared() {
     });
 }
 
-const SYNC_THREAD: fn(&Store) = |store| store.committer.run_sync_thread();
+const SYNC_THREAD: fn(&Store) = |store| store.committer.run_sync_thread(|| ());
 
 const SUBMIT_TWO: fn(&Store) = |store| {
     store.submit();

@@ -102,10 +102,12 @@ impl Store {
             sealed_bytes: 1 << 20,
             batch_bytes: 1 << 20,
             segment_bytes: setup.segment_bytes,
+            next_segment_at: setup.segment_bytes / 4 * 3,
             log_bytes: u64::MAX,
             syncs_on_time: false,
         };
         let context = StoreContext {
+            disk: crate::space::Disk::new(env.clone(), Path::new("")),
             env,
             dir: "".into(),
             versions: ground.set.clone(),

@@ -1,10 +1,13 @@
-//! [`LendingEnv`]: lets the files of a store take space from its [`ReserveFile`] when the disk has none.
+//! [`LendingEnv`]: lets the files of a store take space from its reserve when the disk has none.
 //!
 //! Space is lent for one write at a time, and just before it. So other programs hardly ever see it free.
 
-use super::filename::{FileName, is_store_file};
-use super::reserve_file::{MIN_FLOOR, ReserveFile};
-use super::{Background, DirLock, Env, LockMode, TableQuota, WritableFile, lacks_space};
+use super::disk::Disk;
+use super::reserve_file::MIN_FLOOR;
+use crate::fs::filename::{FileName, is_store_file};
+use crate::fs::{
+    Background, DirLock, Env, LockMode, ReadyPages, TableQuota, WritableFile, lacks_space, unchanged,
+};
 use esker_table::ByteSource;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,10 +34,10 @@ const LITTLE: u64 = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct LendingEnv {
     env: Arc<dyn Env>,
-    reserve: Arc<ReserveFile>,
+    disk: Arc<Disk>,
 }
 
-impl ReserveFile {
+impl Disk {
     /// Repeats `write` while it lacks space, and lends it `bytes` more each time.
     fn repeat<T>(&self, bytes: u64, mut kept: u64, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
         // Only the loans of this call count. A flush may borrow much more meanwhile.
@@ -63,7 +66,7 @@ impl ReserveFile {
         }
         let before = self.held();
         let made = self.repeat(FOR_A_NAME, 0, make);
-        self.grow_back(before);
+        self.take_back_loans(Some(before));
         made
     }
 
@@ -73,36 +76,36 @@ impl ReserveFile {
     }
 
     fn is_nearly_full(&self) -> bool {
-        self.free_and_held().is_some_and(|(free, held)| free < held.max(LITTLE))
+        self.free().is_some_and(|free| free < self.held().max(LITTLE))
     }
 }
 
 impl LendingEnv {
-    pub(crate) fn wrap(env: Arc<dyn Env>, reserve: Arc<ReserveFile>) -> Arc<dyn Env> {
-        Arc::new(LendingEnv { env, reserve })
+    pub(crate) fn wrap(env: Arc<dyn Env>, disk: Arc<Disk>) -> Arc<dyn Env> {
+        Arc::new(LendingEnv { env, disk })
     }
 
     /// The name of a file of the store. Checkpoints and backups get no loans.
     fn own_name<'p>(&self, path: &'p Path) -> Option<&'p str> {
-        let first = path.strip_prefix(&self.reserve.dir).ok()?.iter().next()?;
+        let first = path.strip_prefix(&self.disk.dir).ok()?.iter().next()?;
         first.to_str().filter(|name| is_store_file(name))
     }
 
     /// Runs a call that makes the name `path`.
     fn name<T>(&self, path: &Path, make: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        if self.own_name(path).is_some() { self.reserve.make_name(make) } else { make() }
+        if self.own_name(path).is_some() { self.disk.make_name(make) } else { make() }
     }
 
     fn borrower(&self, path: &Path, file: Box<dyn WritableFile>) -> Box<dyn WritableFile> {
         let Some(content) = self.own_name(path).map(Content::of) else { return file };
-        Box::new(Borrower { file, content, table_bytes: AtomicU64::new(0), reserve: self.reserve.clone() })
+        Box::new(Borrower { file, content, table_bytes: AtomicU64::new(0), disk: self.disk.clone() })
     }
 
     /// Called when the file at `path` was replaced or removed. For a table or a log, the store itself
     /// replenishes the reserve.
     fn take_freed_space(&self, path: &Path) {
         if self.own_name(path).map(Content::of) == Some(Content::State) {
-            self.reserve.take_back_loans();
+            self.disk.take_back_loans(None);
         }
     }
 }
@@ -114,7 +117,7 @@ impl Env for LendingEnv {
 
     fn create_mapped(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         // A map takes space ahead.
-        if self.reserve.is_nearly_full() {
+        if self.disk.is_nearly_full() {
             return self.create(path);
         }
         Ok(self.borrower(path, self.name(path, || self.env.create_mapped(path))?))
@@ -136,17 +139,17 @@ impl Env for LendingEnv {
 
     // Cutting a file writes its last block, and btrfs needs a new one for that.
     fn write_again(&self, path: &Path, from: u64, end: u64) -> io::Result<()> {
-        self.reserve.repeat(SMALL, 0, || self.env.write_again(path, from, end))
+        self.disk.repeat(SMALL, 0, || self.env.write_again(path, from, end))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.env.remove_file(path)?;
-        self.reserve.note_removal();
+        self.disk.note_removal();
         self.take_freed_space(path);
         Ok(())
     }
 
-    super::unchanged! {
+    unchanged! {
         fn hold(dir: &Path) -> io::Result<Option<Arc<dyn Env>>>;
         fn absolute(path: &Path) -> io::Result<PathBuf>;
         fn canonicalize(path: &Path) -> io::Result<PathBuf>;
@@ -203,16 +206,16 @@ struct Borrower {
     file: Box<dyn WritableFile>,
     content: Content,
     table_bytes: AtomicU64,
-    reserve: Arc<ReserveFile>,
+    disk: Arc<Disk>,
 }
 
 impl Borrower {
     /// A long append can afford a look at the disk, and need not fill it to the last block.
     #[cold]
     fn borrow_ahead(&self, bytes: u64) {
-        let lacking = self.reserve.free().map_or(0, |free| (bytes + SMALL).saturating_sub(free));
+        let lacking = self.disk.free().map_or(0, |free| (bytes + SMALL).saturating_sub(free));
         if lacking > 0 {
-            self.reserve.lend(lacking, self.reserve.floor());
+            self.disk.lend(lacking, self.disk.floor());
         }
     }
 
@@ -220,17 +223,17 @@ impl Borrower {
     fn append_again(&self, bytes: &[u8], error: io::Error) -> io::Result<()> {
         let len = bytes.len() as u64;
         let kept = match self.content {
-            Content::Log => self.reserve.kept_from(len),
-            Content::Table => self.reserve.kept_from(self.table_bytes.load(Relaxed)),
+            Content::Log => self.disk.kept_from(len),
+            Content::Table => self.disk.kept_from(self.table_bytes.load(Relaxed)),
             Content::State => 0,
         };
-        if !lacks_space(&error) || !self.file.appends_again() || self.reserve.lend(len, kept) == 0 {
+        if !lacks_space(&error) || !self.file.appends_again() || self.disk.lend(len, kept) == 0 {
             return Err(error);
         }
-        let appended = self.reserve.repeat(len, kept, || self.file.append(bytes));
+        let appended = self.disk.repeat(len, kept, || self.file.append(bytes));
         // The log and a table soon need the rest of their loan. The next edit may be hours away.
         if self.content == Content::State {
-            self.reserve.take_back_loans();
+            self.disk.take_back_loans(None);
         }
         appended
     }
@@ -249,7 +252,7 @@ impl WritableFile for Borrower {
         self.file.append(bytes).or_else(|error| self.append_again(bytes, error))
     }
 
-    fn ready_pages(&self) -> Option<&dyn super::ReadyPages> {
+    fn ready_pages(&self) -> Option<&dyn ReadyPages> {
         self.file.ready_pages()
     }
 
@@ -270,7 +273,7 @@ impl WritableFile for Borrower {
     }
 
     fn reserve(&self, from: u64, end: u64) -> io::Result<()> {
-        if self.reserve.is_nearly_full() { Ok(()) } else { self.file.reserve(from, end) }
+        if self.disk.is_nearly_full() { Ok(()) } else { self.file.reserve(from, end) }
     }
 
     fn take_back(&self, end: u64) -> io::Result<()> {
@@ -281,20 +284,22 @@ impl WritableFile for Borrower {
 #[cfg(test)]
 #[cfg(not(loom))]
 mod tests {
+    use super::super::reserve_file::MIN_PIECE;
     use super::*;
-    use crate::fs::MIN_PIECE;
+    use crate::fs::filename::RESERVE;
     use crate::fs::simulated::SimEnv;
     use std::cell::Cell;
 
     const HELD: u64 = 4 << 20;
 
     /// A reserve that has all of a disk of `held` bytes.
-    fn full_disk(held: u64) -> (SimEnv, Arc<ReserveFile>) {
+    fn full_disk(held: u64) -> (SimEnv, Arc<Disk>) {
         let env = SimEnv::new();
         env.set_capacity(Some(held));
-        let reserve = ReserveFile::new(Arc::new(env.clone()), Path::new("/"));
+        let reserve = Disk::new(Arc::new(env.clone()), Path::new("/"));
+        env.allocate(&Path::new("/").join(RESERVE), held).unwrap();
         reserve.open();
-        assert!(reserve.grow(held, held));
+        assert_eq!(reserve.held(), held);
         (env, reserve)
     }
 
