@@ -514,6 +514,7 @@ mod tests {
         disk.note_full(&error);
         assert!(is_paused_with(2 * MIB) && !is_paused_with(3 * MIB));
         assert!(!disk.note_room() && disk.is_full() && disk.is_retry_due());
+        assert!(disk.check().is_err());
         assert!(!disk.note_misfit(&error), "known already");
         env.advance(Duration::from_secs(14));
         assert!(disk.is_paused());

@@ -54,3 +54,22 @@ impl Retry {
         }
     }
 }
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_ends_early_only_with_enough_new_space() {
+        let mut retry = Retry::after_pause(Duration::ZERO, Some(100));
+        retry.note_free_space(100 + WORTH_A_TRY);
+        assert_eq!(retry.at, Duration::from_secs(15));
+        retry.note_free_space(101 + WORTH_A_TRY);
+        assert_eq!(retry.at, Duration::ZERO);
+    }
+
+    #[test]
+    fn a_pause_is_shorter_if_the_free_space_is_unknown() {
+        assert_eq!(Retry::after_pause(Duration::ZERO, None).at, Duration::from_secs(5));
+    }
+}
