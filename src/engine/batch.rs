@@ -331,13 +331,6 @@ impl<'a> Op<'a> {
         }
     }
 
-    /// Appends all of the encoding that comes before the bytes of the value.
-    pub(crate) fn encode_without_value(&self, out: &mut Vec<u8>) {
-        let (mut head, mut len) = (ShortBuffer::<MAX_OP_HEADER_LEN>::default(), ShortBuffer::default());
-        let [front @ .., _] = self.parts(&mut head, &mut len);
-        front.iter().for_each(|part| out.extend_from_slice(part));
-    }
-
     /// The encoding in four parts. The fields before the key are appended to `head`, and the value's length
     /// to `len`.
     #[inline(always)]

@@ -88,7 +88,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/in_memory", "parts < usage < sizes < limit"),
     (
         "src/engine/keyspaces",
-        "activity claims estimates final_sizes lent min_end old_tables old_versions pace unreadable_tables < backlog < state < map",
+        "activity claims estimates final_sizes lent min_end old_tables old_versions pace unreadable_tables < debt < backlog < state < map",
     ),
     (
         "src/engine/manifest",
@@ -140,8 +140,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/tools/repair", "knowledge < rebuild records report < log"),
     ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),
     ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes ingest"),
-    ("src/engine/value_tables", "adoption repair < reader writer < moves"),
-    ("src/engine/wal", "follow replay segment < value_segment"),
+    ("src/engine/value_tables", "repair < reader writer < moves"),
+    ("src/engine/wal", "follow replay segment"),
     ("src/engine/watches", "queue < prefixes"),
     ("src/engine/workers", "awaited fetchers load side_by_side stand_in"),
     (
@@ -149,7 +149,7 @@ const FLOORS: &[(&str, &str)] = &[
         "hidden limits log options publish_queue schedule < commit_state < backpressure < committer < in_place < failures group_commit \
          rotation seal submitted sync_thread timed_sync write_through unbounded_deletes validation watching < awaiting",
     ),
-    ("src/engine/write/log", "lease log_index open_files packing requests sync_turn < buffer < segments"),
+    ("src/engine/write/log", "lease log_index open_files requests sync_turn < buffer < segments"),
     (
         "src/cluster",
         "component id random tree window < bytes < causality ring < config consensus membership < store < request \

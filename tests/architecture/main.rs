@@ -69,6 +69,7 @@ const UNSAFE_FILES: &[&str] = &[
     "src/engine/fs/simulated/pages.rs",
     "src/engine/fs/system.rs",
     "src/engine/memtable/arena.rs",
+    "src/engine/memtable/arena/modelled.rs",
     "src/engine/pin.rs",
     "src/engine/write/log/lease.rs",
     "src/engine/write/loom_tests/pages.rs",

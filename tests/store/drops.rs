@@ -118,7 +118,7 @@ fn dropped_memtables_are_not_counted() {
     assert_eq!(stats.memtable_bytes, 0, "{stats}");
 }
 
-/// A refused batch takes no memory, even if room had been made for a part of it.
+/// A refused batch takes no memory.
 #[test]
 fn refused_batches_are_not_counted() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! Long values lie in value tables. They are written once, their space comes back, and every feature sees
-//! them whole.
+//! Long values lie in value tables. Compactions do not copy them, their space comes back, and every feature
+//! sees them whole.
 
 use esker::env::Env;
 use esker::hooks::{CompactionFilter, FilterDecision};

@@ -50,7 +50,6 @@ const EVENTS: &[&str] = &[
     "trees of five levels or more",
     "unlogged commits",
     "value tables",
-    "adopted segments",
     "values that expired, or that hooks, limits or drops took",
     "writes refused as busy",
 ];

@@ -130,8 +130,7 @@ struct Draw<'a> {
     routes: Vec<Route>,
     keyspaces: usize,
     has_threads: bool,
-    /// Whether the default keyspace often gets loads of long values, with settings under which flushes adopt
-    /// segments.
+    /// Whether the default keyspace often gets loads of long values, which fill its memtables.
     has_long_loads: bool,
     has_unlogged: bool,
     has_synced: bool,
@@ -227,11 +226,7 @@ impl Draw<'_> {
 
     fn store(&mut self) -> StoreChoice {
         let choice = StoreChoice::decode(&mut self.bytes, self.has_threads);
-        if self.has_long_loads {
-            StoreChoice { memory: MIN_MEMORY_BUDGET, segment: 1 << 20, ..choice }
-        } else {
-            choice
-        }
+        if self.has_long_loads { StoreChoice { memory: MIN_MEMORY_BUDGET, ..choice } } else { choice }
     }
 
     fn options(&mut self) -> KeyspaceChoice {

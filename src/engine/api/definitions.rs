@@ -252,7 +252,7 @@ impl Db {
             .inspect_err(|_| end(false))?;
         // Remove it from the committer first. After that, none of its memtables can be sealed any more.
         core.committer.remove_keyspace(keyspace.id);
-        let sealed: usize = keyspace.sealed().iter().map(|s| s.bytes).sum();
+        let sealed: usize = keyspace.sealed().iter().map(|s| s.mem.size()).sum();
         core.committer.backpressure.remove_sealed_bytes(sealed);
         drop(bypass);
         core.keyspaces.remove(name);

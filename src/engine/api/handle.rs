@@ -285,7 +285,8 @@ fn worth_a_flush(core: &Core) -> Option<Vec<Arc<KeyspaceState>>> {
     let is_worth = bytes >= WORTH_A_FLUSH.max(keyspaces.len() * WORTH_A_TABLE) && !core.settings.is_in_memory;
     // A program that runs briefly may leave no time for compactions. Its L0 must not grow faster for this.
     let has_room = |keyspace: &Arc<KeyspaceState>| {
-        keyspace.backlog.l0_runs.load(Ordering::Relaxed) < keyspace.backlog.limits().l0_runs.0 / 2
+        let debt = keyspace.backlog.debt();
+        debt.l0_runs < debt.limits.l0_runs.0 / 2
     };
     let has_space = core.space().is_none_or(|space| space.spare > 0) && !core.store.disk.is_full();
     (is_worth && has_space && keyspaces.iter().all(has_room)).then_some(keyspaces)

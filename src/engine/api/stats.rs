@@ -86,7 +86,7 @@ pub struct Stats {
     /// The part of that in the filters that let scans of a prefix skip tables. At most a sixteenth of the
     /// budget.
     pub prefix_filter_bytes: u64,
-    /// Bytes in active memtables.
+    /// Bytes in active memtables, to within a thousandth.
     pub memtable_bytes: u64,
     /// Bytes in memtables that wait to be flushed.
     pub sealed_bytes: u64,
@@ -263,7 +263,7 @@ pub(super) fn keyspace_stats(core: &Core, keyspace: &KeyspaceState) -> KeyspaceS
         dead_value_bytes,
         flushes: keyspace.work.flushes.load(Ordering::Relaxed),
         compactions: keyspace.work.compactions.load(Ordering::Relaxed),
-        is_compacting: keyspace.backlog.compacting.load(Ordering::Relaxed) > 0,
+        is_compacting: keyspace.backlog.debt().compacting > 0,
         stall: core.committer.backpressure.stall_of(keyspace),
     }
 }

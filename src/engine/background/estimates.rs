@@ -119,8 +119,10 @@ fn ended(core: &Core, keyspace: &KeyspaceState, meta: &Arc<FileMeta>) -> Option<
 pub(super) fn dead_by_memtable(core: &Core, keyspace: &KeyspaceState) -> Dead {
     let (dead, newest) = &mut *std_lock(&keyspace.estimates.of_memtable);
     let memtable = keyspace.memtable();
-    if *newest != memtable.max_seqno() {
-        *newest = memtable.max_seqno();
+    // Later writes may not be inserted yet.
+    let inserted = memtable.max_seqno().min(core.committer.visible());
+    if *newest != inserted {
+        *newest = inserted;
         *dead =
             Below::memtable(&keyspace.version(), &core.caches.tables).dead_by(&memtable).unwrap_or_default();
     }

@@ -25,9 +25,8 @@ use crate::sorted::{FlatMap, sort_by_key};
 use crate::store::{Core, ttl};
 use crate::sync::std_lock;
 use crate::tables::UnsyncedTable;
-use crate::wal::ValueSegment;
 use crate::workers::{Duty, side_by_side};
-use esker_table::{FormatId, SeqNo};
+use esker_table::SeqNo;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -56,9 +55,9 @@ impl KeyspaceFlush<'_> {
         self.sealed.last().map_or(0, |last| last.seqno)
     }
 
-    /// The estimated memory of the sealed memtables, as it was counted while they were active.
+    /// The estimated memory of the sealed memtables.
     fn memory(&self) -> usize {
-        self.sealed.iter().map(|s| s.bytes).sum()
+        self.sealed.iter().map(|s| s.mem.size()).sum()
     }
 
     /// The size of the new tables in bytes.
@@ -85,7 +84,7 @@ pub(super) fn flush_pending(core: &Core) -> Result<bool> {
     let mut bytes = 0;
     let together = waiting.iter().take(MAX_TOGETHER).take_while(|keyspace| {
         let before = bytes;
-        bytes += keyspace.sealed().iter().map(|s| s.bytes).sum::<usize>();
+        bytes += keyspace.sealed().iter().map(|s| s.mem.size()).sum::<usize>();
         before == 0 || bytes <= enough
     });
     let together = together.count();
@@ -104,7 +103,7 @@ fn seal_small(core: &Core) -> bool {
         return false;
     }
     let keyspaces = core.all_keyspaces();
-    let mut sizes: Vec<_> = keyspaces.iter().map(|one| (one.memtable().bytes_used(), one.id)).collect();
+    let mut sizes: Vec<_> = keyspaces.iter().map(|one| (one.memtable().size(), one.id)).collect();
     sort_by_key(&mut sizes, |(bytes, _)| std::cmp::Reverse(*bytes));
     for (_, id) in sizes.into_iter().take_while(|(bytes, _)| *bytes > 0) {
         if backpressure.sealed_bytes() >= limit / 2 {
@@ -202,16 +201,14 @@ fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool>
 
 /// Writes and syncs the tables of some keyspaces. `sync_names` syncs the directory later.
 fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
-    let mut segments = Vec::with_capacity(flushes.len());
     for flush in &*flushes {
         core.committer.wait_visible(flush.seqno());
         // A read may still need the state before a hidden write, and a table would not keep that.
         core.note_failure(core.committer.sync_hidden(flush.seqno()))?;
         core.store.events.emit(&Event::FlushBegin { keyspace: flush.keyspace.name().to_owned() });
-        segments.push(core.committer.take_value_segments(&flush.sealed)?);
     }
     let (mut unsynced, mut written) = (Vec::with_capacity(flushes.len()), FlatMap::new());
-    let outcome = write_side_by_side(core, flushes, segments, &mut written);
+    let outcome = write_side_by_side(core, flushes, &mut written);
     for flush in &mut *flushes {
         let Some(Flushed { added, unsynced: tables, overwrites }) = written.remove(&flush.keyspace.id) else {
             continue;
@@ -239,7 +236,6 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
 fn write_side_by_side(
     core: &Core,
     flushes: &[KeyspaceFlush<'_>],
-    segments: Vec<Vec<ValueSegment>>,
     written: &mut FlatMap<KeyspaceId, Flushed>,
 ) -> Result<()> {
     let taken = core.committer.workers.begin_flush();
@@ -248,9 +244,9 @@ fn write_side_by_side(
         ((flush.memory() + memory_a_thread / 2) / memory_a_thread.max(1)).clamp(1, taken.threads)
     };
     let further: usize = flushes.iter().map(|flush| threads_of(flush) - 1).sum();
-    let (queue, written) = (Mutex::new(flushes.iter().zip(segments)), Mutex::new(written));
+    let (queue, written) = (Mutex::new(flushes.iter()), Mutex::new(written));
     let work = |_: &()| {
-        for (flush, segments) in std::iter::from_fn(|| std_lock(&queue).next()) {
+        for flush in std::iter::from_fn(|| std_lock(&queue).next()) {
             let mut context = job_context(core, flush.keyspace, None);
             context.threads = threads_of(flush);
             if flush.keyspace.options.log && flush.sealed.iter().any(|sealed| sealed.last_unlogged.is_some())
@@ -259,7 +255,7 @@ fn write_side_by_side(
                 context.in_tables = Box::new(|_| true);
             }
             let mems: Vec<_> = flush.sealed.iter().map(|s| s.mem.clone()).collect();
-            let flushed = compaction::flush(&context, &mems, segments)?;
+            let flushed = compaction::flush(&context, &mems)?;
             std_lock(&written).insert(flush.keyspace.id, flushed);
         }
         Ok(())
@@ -341,6 +337,9 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
     };
     let flushed: Vec<_> = flushes.iter().map(|flush| (&**flush.keyspace, flush.sealed.len())).collect();
     install(core, edit, &flushed)?;
+    if let Some(last) = flushes.iter().flat_map(|flush| &flush.sealed).map(|sealed| sealed.at).max() {
+        core.committer.put_off_sync(last);
+    }
     core.store.disk.note_fit();
     core.note_tables();
     let tables: u64 = flushes.iter().map(|flush| flush.added.len() as u64).sum();
@@ -359,7 +358,7 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
 fn keep_arena(core: &Core, flushes: &[KeyspaceFlush<'_>]) {
     let filled = flushes.iter().filter(|flush| flush.keyspace.activity.has_filled());
     let mut sealed = filled.flat_map(|flush| &flush.sealed);
-    if let Some(full) = sealed.find(|sealed| core.committer.is_worth_an_arena(sealed.bytes)) {
+    if let Some(full) = sealed.find(|sealed| core.committer.is_worth_an_arena(sealed.mem.size())) {
         core.committer.spare.keep(&full.mem);
     }
 }
@@ -376,9 +375,7 @@ fn tell_flushed(core: &Core, flushes: &[KeyspaceFlush<'_>], took: Duration) {
         }
         flush.keyspace.work.flushes.fetch_add(1, Ordering::Relaxed);
         core.store.metrics.write.flushes.add(1);
-        // The log has counted the bytes of adopted segments.
-        let written = flush.added.iter().filter(|file| file.meta.format != FormatId::SEGMENT);
-        core.store.metrics.write.flush_bytes.add(written.map(|file| file.meta.size).sum());
+        core.store.metrics.write.flush_bytes.add(bytes);
         let keyspace = flush.keyspace.name().to_owned();
         core.store.events.emit(&Event::FlushEnd { keyspace, tables: flush.added.len(), bytes, took });
     }

@@ -37,7 +37,8 @@ impl<'a> GivingWay<'a> {
             .keyspaces
             .read()
             .iter()
-            .any(|one| one.backlog.nearly_slows_writers() || one.backlog.has_much_dead());
+            .map(|keyspace| keyspace.backlog.debt())
+            .any(|debt| debt.nearly_slows_writers() || debt.has_much_dead());
         if is_needed || self.slept() >= LONGEST {
             self.may_sleep.store(false, Relaxed);
         } else {

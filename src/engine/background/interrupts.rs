@@ -18,12 +18,17 @@ pub(super) fn check(keyspace: &KeyspaceState) -> Result<()> {
     }
     // Otherwise a program that drops tables all the time would let no compaction end, and stop its own
     // writers for good.
-    if keyspace.claims.are_wanted() && !keyspace.backlog.slows_writers() { Err(INTERRUPTED) } else { Ok(()) }
+    if keyspace.claims.are_wanted() && !keyspace.backlog.debt().slows_writers() {
+        Err(INTERRUPTED)
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether somebody waits for a claim of the keyspace, or for space.
 pub(super) fn is_urgent(core: &Core, keyspace: &KeyspaceState) -> bool {
-    (keyspace.claims.are_wanted() && keyspace.backlog.slows_writers()) || core.store.disk.is_at(Work::Freeing)
+    (keyspace.claims.are_wanted() && keyspace.backlog.debt().slows_writers())
+        || core.store.disk.is_at(Work::Freeing)
 }
 
 /// Takes the result of a step, which says whether more may follow. After an interrupt, more does.

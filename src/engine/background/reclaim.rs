@@ -65,16 +65,16 @@ pub(super) fn drop_dead_tables(core: &Core) -> Result<()> {
 
 /// Whether nothing was written since the last attempt that tried as hard as `need` deserves.
 pub(super) fn has_seen_all_writes(core: &Core, need: Need) -> bool {
-    core.store.disk.has_tried(need, core.committer.backpressure.taken_bytes())
+    core.store.disk.has_tried(need, core.committer.visible())
 }
 
 /// Frees space until there is enough for a write, or nothing pays. Returns whether there is enough.
 pub(super) fn reclaim(core: &Core, need: Need) -> Result<bool> {
     let disk = &core.store.disk;
     let turn = disk.take_turn(Work::Freeing);
-    let taken = core.committer.backpressure.taken_bytes();
+    let seen = core.committer.visible();
     let is_enough = Attempt::new(core, need).run()?;
-    disk.note_attempt(need, taken, is_enough);
+    disk.note_attempt(need, seen, is_enough);
     let is_news =
         !is_enough && !disk.is_full() && core.space().is_some_and(|space| core.still_refuses(&space));
     let news = is_news.then(|| core.refusal("more data"));
@@ -255,7 +255,8 @@ mod tests {
             let segment = db.core().committer.log.writer.as_ref().unwrap().lock().segment.clone();
             // Like a thread that loses its core while it trims the segment.
             let holder = std::thread::spawn(move || {
-                while env.file_len(segment.path()).is_ok() {
+                let path = crate::fs::filename::FileName::Wal(segment.number()).path("/store".as_ref());
+                while env.file_len(&path).is_ok() {
                     std::thread::sleep(Duration::from_millis(1));
                 }
                 std::thread::sleep(Duration::from_millis(300));

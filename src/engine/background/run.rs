@@ -15,7 +15,7 @@ use crate::keyspaces::KeyspaceState;
 use crate::manifest::{AddedFile, DataFile};
 use crate::store::Core;
 use crate::tables::TableSlot;
-use crate::workers::{Counted, stand_in};
+use crate::workers::stand_in;
 use esker_table::SeqNo;
 use std::path::Path;
 use std::sync::Arc;
@@ -62,9 +62,9 @@ pub(super) fn with_job<T>(
     drop(pick);
     let (outputs, report) = (Vec::new(), Report::default());
     let mut job = Job { core, keyspace, reason, context, outputs, report };
-    let compacting = Counted::new(&keyspace.backlog.compacting, 1);
+    let compacting = keyspace.backlog.begin_compaction();
     let done = work(&mut job)?;
-    let at_once = keyspace.backlog.compacting.load(Ordering::Relaxed);
+    let at_once = keyspace.backlog.debt().compacting;
     drop(compacting);
     told.end(&job.outputs);
     if let Some(share) = job.report.overwrites {

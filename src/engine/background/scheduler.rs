@@ -137,7 +137,7 @@ impl Scheduler<'_> {
     /// One compaction takes all cores only if writers wait for it.
     fn threads_for(&self, keyspace: &KeyspaceState, pick: &Pick) -> usize {
         let most = pick.choice.max_threads();
-        if keyspace.backlog.slows_writers() {
+        if keyspace.backlog.debt().slows_writers() {
             most
         } else {
             most.min(self.core.committer.workers.cores_for_compactions())
@@ -199,7 +199,7 @@ fn is_blocked_by_damage(core: &Core, keyspace: &KeyspaceState) -> bool {
 
 /// Whether writers wait for a compaction of the keyspace, but the disk has room for none.
 fn is_blocked_by_space(core: &Core, keyspace: &KeyspaceState) -> bool {
-    keyspace.backlog.slows_writers()
+    keyspace.backlog.debt().slows_writers()
         && keyspace.claims.running().is_empty()
         && with_pick_context(core, keyspace, |version, context| {
             let with_room = PickContext { has_room_for: &|_| true, ..context.clone() };

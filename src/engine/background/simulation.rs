@@ -9,7 +9,7 @@
 use crate::compaction::picker::sketch::{Sketch, table};
 use crate::compaction::picker::{Compaction, largest_compaction};
 use crate::compaction::{Choice, Region, Splitter};
-use crate::keyspaces::{Backlog, Memtables, Pace};
+use crate::keyspaces::{Backlog, Pace};
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
 use crate::store::Settings;
 use crate::workers::{Lane, Load};
@@ -147,12 +147,7 @@ impl Simulation {
     /// Returns the least time for each byte, in seconds.
     fn wait_for_room(&mut self) -> f64 {
         loop {
-            match self.backlog.pace(Memtables {
-                sealed_bytes: 0,
-                sealed_limit: 2,
-                active_bytes: 0,
-                active_limit: 2,
-            }) {
+            match self.backlog.pace() {
                 Pace::Free => return 0.0,
                 Pace::Slow { nanos_per_byte, .. } => return nanos_per_byte as f64 / 1e9,
                 Pace::Stop { .. } => {

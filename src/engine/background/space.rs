@@ -80,7 +80,7 @@ fn slows_scans(keyspace: &KeyspaceState) -> bool {
     is_flush_paid(&keyspace.memtable())
         && !is_fifo(keyspace)
         && !keyspace.is_paused()
-        && !keyspace.backlog.nearly_slows_writers()
+        && !keyspace.backlog.debt().nearly_slows_writers()
 }
 
 /// Seals memtables with expired entries, so that these entries leave the memory and the log even if nothing

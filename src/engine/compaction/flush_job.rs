@@ -11,12 +11,10 @@ use crate::Result;
 use crate::manifest::AddedFile;
 use crate::memtable::Memtable;
 use crate::options::CompactionStrategy;
-use crate::sync::std_lock;
 use crate::tables::{NewFiles, UnsyncedTable};
-use crate::wal::ValueSegment;
 use crate::workers::side_by_side;
 use esker_table::{Fragments, Trailer};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// A flush looks for older versions of about so many keys, if it has at least `MIN_SPACING` entries for each.
 const SAMPLES: u64 = 32;
@@ -42,10 +40,9 @@ pub(crate) struct Flushed {
 }
 
 /// Merges sealed memtables of a keyspace into a run of L0, with at least a table for each thread, and value
-/// tables for long values. Those of `segments` may become value tables. Makes more tables if there are very
-/// many range tombstones, and none if no entry is left. The run's id is the lowest number of its tables. The
-/// memtables may come in any order. Before it adds the tables to the MANIFEST, the caller must sync the
-/// directory and each returned `UnsyncedTable`.
+/// tables for long values. Makes more tables if there are very many range tombstones, and none if no entry is
+/// left. The run's id is the lowest number of its tables. The memtables may come in any order. Before it adds
+/// the tables to the MANIFEST, the caller must sync the directory and each returned `UnsyncedTable`.
 ///
 /// The fold and the merge operator combine versions of a key unless a snapshot lies between them. The
 /// compaction filter is not applied. Deletes are kept if older tables may hold their keys. That is checked
@@ -55,19 +52,14 @@ pub(crate) struct Flushed {
 /// # Errors
 /// Any error of writing. Everything written is then removed. A flush does not stop early: closing a store
 /// waits for it.
-pub(crate) fn flush(
-    context: &JobContext<'_>,
-    memtables: &[Arc<Memtable>],
-    segments: Vec<ValueSegment>,
-) -> Result<Flushed> {
+pub(crate) fn flush(context: &JobContext<'_>, memtables: &[Arc<Memtable>]) -> Result<Flushed> {
     let stripes = Stripes::new(&context.snapshots, context.visible);
     let ranges = memtables.iter().flat_map(|memtable| memtable.range_deletes());
-    let borders = if segments.is_empty() { borders(context, memtables) } else { Vec::new() };
+    let borders = borders(context, memtables);
     let flush = Flush {
         context,
         memtables,
         tombstones: Fragments::seen_by(ranges, stripes.readers()),
-        segments: Mutex::new(segments),
         table_bytes: table_bytes(context, memtables),
         // An odd spacing does not keep step with pairs of entries.
         spacing: (memtables.iter().map(|memtable| memtable.entries()).sum::<u64>() / SAMPLES) | 1,
@@ -124,8 +116,6 @@ struct Flush<'a> {
     context: &'a JobContext<'a>,
     memtables: &'a [Arc<Memtable>],
     tombstones: Fragments,
-    /// A flush with segments has only one part, which takes them.
-    segments: Mutex<Vec<ValueSegment>>,
     table_bytes: u64,
     /// The number of entries from one sample to the next.
     spacing: u64,
@@ -176,7 +166,6 @@ impl<'a> Flush<'a> {
                 .with_hooks(None, context.options.fold.as_deref())
                 .for_job(context);
         collapse.in_tables = Some(&*context.in_tables);
-        let segments = std::mem::take(&mut *std_lock(&self.segments));
         let outputs = Outputs::new(
             context,
             0,
@@ -186,7 +175,6 @@ impl<'a> Flush<'a> {
         )?
         .for_entries_that(|| has_expiring)?
         .above(runs.map(|run| run.tables.totals()))
-        .adopting(segments, memtables)?
         .without_syncs();
         Ok((collapse, outputs))
     }

@@ -19,10 +19,8 @@ use crate::expiry::{Amount, ExpiryTally};
 use crate::fs::filename::FileName;
 use crate::hook::Collector;
 use crate::manifest::{AddedFile, FileMeta, Pointers, Stamp, Totals};
-use crate::memtable::Memtable;
 use crate::tables::{NewFiles, NewTable};
 use crate::value_tables::{LONG, NewValues, OldValues};
-use crate::wal::ValueSegment;
 use esker_table::range_tombstone::Fragment;
 use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, Trailer};
 use std::sync::Arc;
@@ -161,20 +159,6 @@ impl<'a> Outputs<'a> {
         self
     }
 
-    /// Lets a flush [adopt](NewValues::adopt) segments of the log, unless a program's format has the number
-    /// of theirs.
-    pub(super) fn adopting(
-        mut self,
-        segments: Vec<ValueSegment>,
-        memtables: &[Arc<Memtable>],
-    ) -> Result<Outputs<'a>> {
-        let is_known = !self.context.registry.is_added(FormatId::SEGMENT);
-        if let Some(values) = self.new_values.as_mut().filter(|_| is_known) {
-            values.adopt(segments, memtables, &mut self.files)?;
-        }
-        Ok(self)
-    }
-
     /// Gives the files the names of spills, instead of the temporary names of tables.
     pub(super) fn name_like_spills(&mut self) {
         self.files.name = FileName::Spill;
@@ -242,7 +226,6 @@ impl<'a> Outputs<'a> {
     /// Ends the last table of one part of a flush.
     pub(crate) fn finish_unsynced(mut self) -> Result<NewFiles<'a>> {
         self.cut(None)?;
-        self.new_values.as_mut().map_or(Ok(()), |values| values.close_adoptions(&mut self.files))?;
         Ok(self.files)
     }
 

@@ -5,6 +5,7 @@
 mod activity;
 mod backlog;
 mod claims;
+mod debt;
 mod estimates;
 mod final_sizes;
 mod lent;
@@ -18,9 +19,8 @@ mod unreadable_tables;
 
 #[cfg(all(test, not(loom)))]
 pub(crate) use backlog::Backlog;
-pub(crate) use backlog::Memtables;
 pub(crate) use estimates::Estimate;
 pub(crate) use map::{KeyspaceMap, Keyspaces};
 pub(crate) use min_end::len_after;
-pub(crate) use pace::{Pace, is_debt};
+pub(crate) use pace::{Cause, Memtables, Pace};
 pub(crate) use state::{KeyspaceState, Sealed};

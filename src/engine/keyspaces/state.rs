@@ -15,7 +15,7 @@ use crate::fork;
 use crate::hook::{CollectorFactory, Fold};
 use crate::lock_order::{Ranked, rank};
 use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Version};
-use crate::memtable::{Gaps, Memtable, entry_bound};
+use crate::memtable::{Gaps, Memtable};
 use crate::operator::MergeOperator;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::pin::Pinned;
@@ -38,12 +38,12 @@ pub(crate) struct Sealed {
     pub(crate) seqno: SeqNo,
     /// The end of the log when the memtable was sealed.
     pub(crate) lsn: Lsn,
+    /// When that was, by the environment's monotonic clock.
+    pub(crate) at: Duration,
     /// The first log segment with a record of this memtable. `None` if there is no such record.
     pub(crate) first_segment: Option<u64>,
     /// The sequence number of its last write that is not in the log, if it has one.
     pub(crate) last_unlogged: Option<SeqNo>,
-    /// The memtable's estimated memory use, as counted while it was active.
-    pub(crate) bytes: usize,
 }
 
 /// The memtables, the version and the other inputs from which the read state is built. See [`KeyspaceState`].
@@ -423,7 +423,7 @@ impl KeyspaceState {
     /// Releases the contents of a dropped keyspace. Readers in progress keep what they pinned.
     pub(crate) fn forget_contents(&self) {
         let mut layers = self.layers.lock();
-        layers.mem = Arc::new(Memtable::new(entry_bound(0, 0)));
+        layers.mem = Arc::new(Memtable::new(0));
         layers.sealed.clear();
         layers.version = Arc::default();
         self.backlog.note_version(&layers.version);

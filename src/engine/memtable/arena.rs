@@ -39,10 +39,11 @@
 
 #![allow(unsafe_code)]
 
+#[cfg(loom)]
+mod modelled;
+
 use super::block::{Block, Words};
-#[cfg(not(loom))]
-use crate::sync::Apart;
-use crate::sync::{AtomicU32, AtomicU64, Ordering};
+use crate::sync::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use esker_table::{Slice, Trailer};
 use std::num::NonZeroU32;
 use std::ptr::NonNull;
@@ -98,8 +99,25 @@ impl Node {
     }
 }
 
-/// Space for some nodes, which belongs to one thread. Threads that allocated each node by itself would write
-/// the same cache lines.
+/// The counters that each write changes. They share a cache line, so a writer fetches only one from the
+/// last.
+#[repr(align(128))]
+pub(super) struct Counters {
+    /// The high 32 bits count the nodes. The low 32 bits are the index of the first free unit.
+    used: AtomicU64,
+    /// See [`Memtable::size`](super::Memtable::size).
+    pub(super) size: AtomicUsize,
+    /// See [`Memtable::max_seqno`](super::Memtable::max_seqno).
+    pub(super) max_seqno: AtomicU64,
+}
+
+impl Counters {
+    fn new() -> Counters {
+        Counters { used: AtomicU64::new(1), size: AtomicUsize::new(0), max_seqno: AtomicU64::new(0) }
+    }
+}
+
+/// Space for some nodes, which belongs to one thread.
 pub(super) struct Room {
     units: std::ops::Range<usize>,
     /// The number of nodes that lie before `units`.
@@ -220,8 +238,7 @@ mod native {
         /// The first unit, and the number of units.
         units: NonNull<u32>,
         unit_limit: usize,
-        /// The high 32 bits count the nodes. The low 32 bits are the index of the first free unit.
-        used: Apart<AtomicU64>,
+        pub(in super::super) counters: Counters,
         #[cfg(windows)]
         block_area: Area<Words>,
         #[cfg(windows)]
@@ -307,7 +324,6 @@ mod native {
                 let filter = blocks.add(block_limit).cast::<AtomicU64>();
                 (blocks, filter, filter.add(filter_words).cast::<u32>())
             };
-            let used = Apart(AtomicU64::new(1));
             #[cfg(windows)]
             Area::new(filter, filter_words).commit(filter_words);
             Ok(Arena {
@@ -318,7 +334,7 @@ mod native {
                 filter_words,
                 units,
                 unit_limit,
-                used,
+                counters: Counters::new(),
                 #[cfg(windows)]
                 block_area: Area::new(blocks, block_limit),
                 #[cfg(windows)]
@@ -336,7 +352,7 @@ mod native {
                 self.blocks.write_bytes(0, blocks);
                 self.filter.write_bytes(0, self.filter_words);
             }
-            self.used = Apart(AtomicU64::new(1));
+            self.counters = Counters::new();
         }
 
         /// Asks for pages of 2 MiB from now on, where the system has them. They save most page faults, and
@@ -368,13 +384,13 @@ mod native {
         /// The bytes allocated to nodes.
         #[inline]
         pub(crate) fn used(&self) -> usize {
-            self.used.0.load(Ordering::Acquire) as u32 as usize * UNIT
+            self.counters.used.load(Ordering::Acquire) as u32 as usize * UNIT
         }
 
         /// The number of nodes.
         #[inline]
         pub(crate) fn nodes(&self) -> u64 {
-            self.used.0.load(Ordering::Relaxed) >> 32
+            self.counters.used.load(Ordering::Relaxed) >> 32
         }
 
         /// The words of a block.
@@ -411,8 +427,7 @@ mod native {
         /// Allocates and fills a node. Its links are empty.
         ///
         /// # Panics
-        /// If the key or the value is too long, or if there is no space. Callers first reserve `entry_bound`
-        /// bytes.
+        /// If the key or the value is too long, or if there is no space.
         #[inline]
         pub(crate) fn node(&self, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
             self.node_in(&mut self.room(1, node_bytes(key.len(), value.len())), key, trailer, value)
@@ -423,11 +438,11 @@ mod native {
         pub(crate) fn room(&self, count: u64, bytes: usize) -> Room {
             let units = bytes / UNIT;
             assert!(units <= self.unit_limit);
-            let used = self.used.0.fetch_add(count << 32 | units as u64, Ordering::AcqRel);
+            let used = self.counters.used.fetch_add(count << 32 | units as u64, Ordering::AcqRel);
             let start = used as u32 as usize;
             // A panic here does not undo the addition to `used`. That addition could overflow into the node
             // count only after a GiB or more of refused nodes.
-            assert!(start + units <= self.unit_limit, "an insert without a reservation");
+            assert!(start + units <= self.unit_limit, "an insert into a full memtable");
             #[cfg(windows)]
             self.unit_area.commit(start + units);
             Room { units: start..start + units, nodes: used >> 32 }
@@ -628,149 +643,6 @@ mod reserved {
                 handle_alloc_error(Layout::array::<u8>(bytes).unwrap_or(Layout::new::<T>()));
             }
             self.committed.fetch_max(end, Ordering::Release);
-        }
-    }
-}
-
-/// The same arena for the model checker, which cannot follow raw memory. Links and the words of blocks are
-/// the checker's atomics. The rest of each node is in a loom cell, which reports any read that is not ordered
-/// after the write.
-#[cfg(loom)]
-mod modelled {
-    use super::*;
-    use loom::cell::UnsafeCell;
-
-    /// The number of nodes in an arena.
-    const NODES: usize = 12;
-    /// The number of blocks in an arena.
-    const BLOCKS: usize = 30;
-
-    #[derive(Default)]
-    struct Body {
-        trailer: Trailer,
-        key: Box<[u8]>,
-        value: Box<[u8]>,
-        shortcut: Option<Node>,
-    }
-
-    /// See the head of this file.
-    pub(crate) struct Arena {
-        nodes: Vec<(AtomicU32, UnsafeCell<Body>)>,
-        blocks: Vec<Words>,
-        filter: AtomicU64,
-        /// The high 32 bits count the nodes. The low 32 bits are the index of the first free unit.
-        used: AtomicU64,
-    }
-
-    // SAFETY: the module documentation explains why threads may share the arena, and the model checker tests
-    // this.
-    unsafe impl Send for Arena {}
-    // SAFETY: as above.
-    unsafe impl Sync for Arena {}
-
-    impl Arena {
-        pub(crate) fn new(_capacity: usize, _blocks: usize, _filter_words: usize) -> std::io::Result<Arena> {
-            let node = |_| (AtomicU32::new(0), UnsafeCell::new(Body::default()));
-            Ok(Arena {
-                nodes: (0..NODES).map(node).collect(),
-                blocks: (0..BLOCKS).map(|_| Words::default()).collect(),
-                filter: AtomicU64::new(0),
-                used: AtomicU64::new(1),
-            })
-        }
-
-        pub(crate) fn clear(&mut self, _block_bytes: usize) {
-            *self = Arena::new(0, 0, 0).unwrap();
-        }
-
-        pub(crate) fn prefer_huge_pages(&self) {}
-
-        pub(crate) fn populate_ahead(&self, _block_bytes: usize) {}
-
-        pub(crate) fn used(&self) -> usize {
-            self.used.load(Ordering::Acquire) as u32 as usize * UNIT
-        }
-
-        pub(crate) fn nodes(&self) -> u64 {
-            self.used.load(Ordering::Relaxed) >> 32
-        }
-
-        pub(crate) fn block(&self, block: Block) -> &Words {
-            &self.blocks[block.index()]
-        }
-
-        pub(crate) fn filter_words(&self) -> usize {
-            1
-        }
-
-        pub(crate) fn filter_word(&self, _index: u32) -> &AtomicU64 {
-            &self.filter
-        }
-
-        pub(crate) fn node(&self, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
-            self.node_in(&mut self.room(1, node_bytes(key.len(), value.len())), key, trailer, value)
-        }
-
-        pub(crate) fn room(&self, count: u64, bytes: usize) -> Room {
-            let used = self.used.fetch_add(count << 32 | (bytes / UNIT) as u64, Ordering::AcqRel);
-            Room { units: 0..bytes / UNIT, nodes: used >> 32 }
-        }
-
-        pub(crate) fn node_in(&self, room: &mut Room, key: &[u8], trailer: Trailer, value: &[u8]) -> Node {
-            let index = room.nodes as usize;
-            room.take(key, value);
-            self.nodes[index].1.with_mut(|body| {
-                // SAFETY: the index belongs to this call alone, and no other thread knows it yet.
-                unsafe { *body = Body { trailer, key: key.into(), value: value.into(), shortcut: None } }
-            });
-            NonZeroU32::new(index as u32 + 1).map(Node).unwrap()
-        }
-
-        fn body(&self, node: Node) -> &Body {
-            // SAFETY: the body does not change once other threads can reach the node. The cell checks this.
-            self.nodes[node.0.get() as usize - 1].1.with(|body| unsafe { &*body })
-        }
-
-        fn link(&self, node: Node) -> &AtomicU32 {
-            &self.nodes[node.0.get() as usize - 1].0
-        }
-
-        pub(crate) fn next(&self, node: Node) -> Option<Node> {
-            Node::from_link(self.link(node).load(Ordering::Acquire))
-        }
-
-        pub(crate) fn set_next(&self, node: Node, next: Option<Node>) {
-            self.link(node).store(next.map_or(0, Node::to_link), Ordering::Release);
-        }
-
-        pub(crate) fn exchange_next(&self, node: Node, expected: Option<Node>, next: Node) -> bool {
-            let expected = expected.map_or(0, Node::to_link);
-            self.link(node)
-                .compare_exchange(expected, next.to_link(), Ordering::AcqRel, Ordering::Relaxed)
-                .is_ok()
-        }
-
-        pub(crate) fn shortcut(&self, node: Node) -> Option<Node> {
-            self.body(node).shortcut
-        }
-
-        pub(crate) fn set_shortcut(&self, node: Node, to: Option<Node>) {
-            // SAFETY: no other thread can reach the node yet. The cell checks this.
-            self.nodes[node.0.get() as usize - 1].1.with_mut(|body| unsafe { (*body).shortcut = to });
-        }
-
-        pub(crate) fn prefetch(&self, _node: Node) {}
-
-        pub(crate) fn trailer(&self, node: Node) -> Trailer {
-            self.body(node).trailer
-        }
-
-        pub(crate) fn key(&self, node: Node) -> &[u8] {
-            &self.body(node).key
-        }
-
-        pub(crate) fn value(&self, node: Node) -> &[u8] {
-            &self.body(node).value
         }
     }
 }

@@ -87,7 +87,8 @@ impl Filter {
             self.last.fetch_max(last, Ordering::Relaxed);
         }
         let word = self.word(last, hash);
-        PreparedKey { word, bits: bits_of(hash), seen: word.load(Ordering::Relaxed) }
+        prefetch(word, 1);
+        PreparedKey { word, bits: bits_of(hash) }
     }
 
     /// Starts to load the word that a new key with this hash probably gets.
@@ -121,12 +122,11 @@ impl Filter {
     }
 }
 
-/// The word and bits for a new key. Loading the word early gives it time to arrive in the processor's cache.
+/// The word and bits for a new key. Prefetching the word gives it time to arrive in the processor's cache.
 #[derive(Clone, Copy)]
 pub(super) struct PreparedKey<'a> {
     word: &'a AtomicU64,
     bits: u64,
-    seen: u64,
 }
 
 impl PreparedKey<'_> {
@@ -135,7 +135,7 @@ impl PreparedKey<'_> {
     pub(super) fn add(self) {
         // Write the word only if a bit is missing, because a write invalidates the cache line on other
         // processors.
-        if self.seen & self.bits != self.bits {
+        if self.word.load(Ordering::Relaxed) & self.bits != self.bits {
             self.word.fetch_or(self.bits, Ordering::Relaxed);
         }
     }

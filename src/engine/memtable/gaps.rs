@@ -18,14 +18,13 @@
 //!
 //! ```text
 //!   writer                                   reader
-//!   insert the entry                         publish the gap, unconfirmed
-//!   update `max_seqno`                       read `max_seqno`, look for newer puts in the gap
-//!   is the key in a gap? then cut it         is the gap unchanged? then confirm it
+//!   update `max_seqno`, insert the entry     publish the gap, unconfirmed
+//!   fence                                    fence
+//!   is the key in a gap? then cut it         read `max_seqno`, look for newer puts in the gap
+//!                                            is the gap unchanged? then confirm it
 //! ```
 //!
-//! The writer updates `max_seqno` and then reads the gaps. The reader publishes the gap and then reads
-//! `max_seqno`. All four accesses are sequentially consistent, so either the writer sees the gap or the
-//! reader sees the put.
+//! Both fences are sequentially consistent, so either the writer sees the gap or the reader sees the put.
 //!
 //! Two neighbouring gaps are joined if the newer one hides at least as many entries. The joined gap has the
 //! newer sequence number, so readers at a slightly older sequence number cannot use it. They lose only the
@@ -41,7 +40,7 @@ use super::Memtable;
 use super::tree::NewEntry;
 use crate::entry::{is_delete, is_range_delete};
 use crate::pin::Pinned;
-use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock, try_lock};
+use crate::sync::{Apart, AtomicU64, Mutex, Ordering, fence, lock, try_lock};
 use esker_table::key::compare_bytes;
 use esker_table::{SeqNo, Trailer};
 use std::sync::Arc;
@@ -185,12 +184,12 @@ impl Gaps {
         self.change(&mut changing, GapList::default());
     }
 
-    /// Cuts the gaps that hold the keys of new puts. Called after the memtable's `max_seqno` was updated, and
-    /// before the entries become visible.
+    /// Cuts the gaps that hold the keys of new puts. Called after their insert, and before they become
+    /// visible.
     #[inline]
     fn note_puts(&self, entries: &[NewEntry<'_>]) {
-        order();
-        if self.state.0.load(Ordering::SeqCst) & 1 != 0 {
+        fence(Ordering::SeqCst);
+        if self.state.0.load(Ordering::Acquire) & 1 != 0 {
             self.cut(entries);
         }
     }
@@ -213,8 +212,8 @@ impl Gaps {
         let any = u64::from(!list.gaps.is_empty() || list.unconfirmed.is_some());
         self.list.store(Arc::new(list));
         changing.changes += 1;
-        self.state.0.store(changing.changes << 1 | any, Ordering::SeqCst);
-        order();
+        self.state.0.store(changing.changes << 1 | any, Ordering::Release);
+        fence(Ordering::SeqCst);
     }
 
     /// Records a gap for a snapshot. These gaps belong to the snapshot alone.
@@ -504,7 +503,7 @@ impl Memtable {
     fn may_have_newer_put(self: &Arc<Self>, found: &FoundGap<'_>) -> bool {
         // Any writer that missed the gap has already updated `max_seqno`. So if the reader saw everything up
         // to `max_seqno`, no writer missed the gap.
-        if self.written.0.max_seqno.load(Ordering::SeqCst) <= found.seqno {
+        if self.max_seqno() <= found.seqno {
             return false;
         }
         let mut cursor = self.cursor();
@@ -521,14 +520,6 @@ impl Memtable {
         }
         true
     }
-}
-
-/// Does nothing in a normal build, because the accesses around it are sequentially consistent. The model
-/// checker `loom` treats such accesses only as acquire and release, so it needs a fence here.
-#[inline]
-fn order() {
-    #[cfg(loom)]
-    crate::sync::fence(Ordering::SeqCst);
 }
 
 #[cfg(all(test, not(loom)))]

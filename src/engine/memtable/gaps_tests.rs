@@ -1,7 +1,6 @@
 //! Tests of gaps: which readers may use them, and how puts cut them.
 
 use super::*;
-use crate::memtable::entry_bound;
 use esker_table::Kind;
 use std::sync::mpsc::channel;
 
@@ -129,9 +128,7 @@ fn what_a_reader_missed_is_no_gap() {
     let gaps = Arc::new(Gaps::new());
     memtable.join(&gaps);
     let put = |key: &[u8], seqno, kind| {
-        assert!(memtable.try_reserve(entry_bound(key.len(), 0)));
         memtable.insert(key, Trailer::new(seqno, kind), b"");
-        memtable.release(entry_bound(key.len(), 0));
     };
     let learn = |start: &str, end: &str, seqno| {
         let found = FoundGap {

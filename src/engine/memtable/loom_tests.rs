@@ -1,4 +1,4 @@
-//! Tests of the memtable with the model checker: the tree, the range deletes, reservations and gaps.
+//! Tests of the memtable with the model checker: the tree, the range deletes and gaps.
 
 use super::*;
 use esker_table::Kind;
@@ -258,30 +258,6 @@ fn loom_range_deletions_of_two_writers_all_count() {
             (covering("a"), covering("b"), covering("c"), covering("d")),
             (Some(1), Some(2), Some(2), None)
         );
-    });
-}
-
-/// Two writers that reserve at the same time never get more than the capacity.
-#[test]
-fn loom_reservations_hold() {
-    check(5, || {
-        let bound = entry_bound(1, 1);
-        let memtable = Arc::new(Memtable::new(bound + 8));
-        let write = move |memtable: &Memtable, seqno| {
-            let reserved = memtable.try_reserve(bound);
-            if reserved {
-                insert(memtable, "k", seqno);
-                memtable.release(bound);
-            }
-            reserved
-        };
-        let memtable2 = memtable.clone();
-        let writer = thread::spawn(move || write(&memtable2, 1));
-        let mine = write(&memtable, 2);
-        let theirs = writer.join().unwrap();
-        assert!(!(mine && theirs));
-        assert_eq!(memtable.entries(), u64::from(mine) + u64::from(theirs));
-        assert!(memtable.bytes_used() <= bound + 8);
     });
 }
 

@@ -10,7 +10,7 @@
 //! | `bloom` | a Bloom filter of the keys |
 //! | `range_deletes` | the range deletes |
 //! | [`RangeDeleteIndex`] | an index of some range deletes |
-//! | `inserter` | the inserts of one batch |
+//! | [`Inserter`] | the room and the inserts of one write |
 //! | [`MemtableCursor`] | iteration in both directions |
 //! | [`Gaps`] | key ranges in which a reader found only deleted entries |
 //!
@@ -22,7 +22,7 @@
 //! - An earlier writer is building an index of range deletes. Later writes cannot become visible until that
 //!   writer finishes.
 //!
-//! A memtable has a fixed capacity and frees no memory before it is dropped. Writers reserve space before
+//! A memtable has a fixed capacity and frees no memory before it is dropped. Writers check its space before
 //! they write to the log. A memtable without space is *sealed*: a new one replaces it and takes the next
 //! writes.
 
@@ -45,12 +45,12 @@ mod tests;
 
 pub(crate) use cursor::MemtableCursor;
 pub(crate) use gaps::{FoundGap, GapList, Gaps};
+pub(crate) use inserter::{ENTRY_BYTES, Inserter, Size};
 pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 pub(crate) use spare::Spare;
 
-use crate::entry::{Entry, is_lasting, is_range_delete};
-use crate::sync::{Apart, AtomicU64, AtomicUsize, Ordering};
-use arena::{Arena, Lender, Room};
+use crate::sync::{Apart, AtomicU64, Ordering};
+use arena::{Arena, Lender};
 use bloom::Filter;
 use esker_table::stripes::Stripes;
 use esker_table::{Found, LookupKey, SeqNo, Trailer};
@@ -58,11 +58,11 @@ use gaps::GapsLink;
 use range_deletes::RangeDeletes;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
-use tree::{EntryTree, NewEntry, TreePosition};
+use tree::EntryTree;
 
 /// The largest capacity of a memtable. An arena counts units of 4 bytes in 32 bits, and needs some space
 /// besides the entries.
-const MAX_CAPACITY: usize = if usize::BITS > 32 { 15 << 30 } else { 512 << 20 };
+pub(crate) const MAX_CAPACITY: usize = if usize::BITS > 32 { 15 << 30 } else { 512 << 20 };
 
 /// A memtable gets huge pages once it has 1/`HUGE_SHARE` of its capacity, if that is at least `MIN_HUGE`
 /// bytes. Each area of its arena then has a page that is only partly used, so small memtables must not get
@@ -75,11 +75,6 @@ fn huge_from(capacity: usize) -> usize {
     if capacity / HUGE_SHARE >= MIN_HUGE { capacity / HUGE_SHARE } else { usize::MAX }
 }
 
-/// Returns the memory to reserve for an entry: its own bytes, plus an allowance for the index.
-pub(crate) fn entry_bound(key_len: usize, value_len: usize) -> usize {
-    arena::node_bytes(key_len, value_len) + tree::ENTRY_SHARE
-}
-
 /// The entries of one keyspace over a range of sequence numbers. See the head of this file.
 pub(crate) struct Memtable {
     arena: Arc<Arena>,
@@ -87,13 +82,13 @@ pub(crate) struct Memtable {
     tree: EntryTree,
     filter: Filter,
     range_deletes: RangeDeletes,
-    written: Apart<WriteCounters>,
+    deletes: Apart<Deletes>,
     /// The bytes and nodes in use before the first entry.
     empty: (usize, u64),
-    /// The bytes that the entries may use.
+    /// The limit of its [`size`](Memtable::size).
     capacity: usize,
-    /// From this size on, the memtable asks for huge pages. `usize::MAX` once it has.
-    huge_from: std::sync::atomic::AtomicUsize,
+    /// From this size on, the memtable asks for huge pages.
+    huge_from: usize,
     /// Refers to the keyspace's gaps, if it records any. Set when the memtable becomes active.
     gaps_link: OnceLock<GapsLink>,
     /// Whether an entry has an expiry. Every read checks this, so it lies apart from the counters that each
@@ -105,20 +100,17 @@ pub(crate) struct Memtable {
     pub(crate) is_reused: bool,
 }
 
-/// Counters that each write changes.
-struct WriteCounters {
-    /// The bytes reserved by writers that have not finished.
-    promised: AtomicUsize,
-    max_seqno: AtomicU64,
+#[derive(Default)]
+struct Deletes {
     /// The number of deletes of single keys, and of puts with an expiry.
-    deletes: AtomicU64,
+    all: AtomicU64,
     /// The number of puts with an expiry.
     expiring: AtomicU64,
 }
 
 impl Memtable {
-    /// Creates an empty memtable. The sum of the [`entry_bound`]s of its entries may be at most `capacity`.
-    /// The operating system provides memory as the memtable fills.
+    /// Creates an empty memtable. The [`Size`] of its entries may be at most `capacity`. The
+    /// operating system provides memory as the memtable fills.
     ///
     /// If the system refuses the map, the memtable has no capacity at all. So a seal never fails, and its
     /// flush can give memory back. The next write finds the memtable full, and gets the error.
@@ -141,22 +133,16 @@ impl Memtable {
         let (tree, filter) = (EntryTree::new(arena.clone()), Filter::new(arena.clone()));
         let range_deletes = RangeDeletes::new(arena.clone());
         let empty = (arena.used() + tree.used(), arena.nodes());
-        let written = Apart(WriteCounters {
-            promised: AtomicUsize::new(0),
-            max_seqno: AtomicU64::new(0),
-            deletes: AtomicU64::new(0),
-            expiring: AtomicU64::new(0),
-        });
         Memtable {
             arena,
             lenders: Stripes::default(),
             tree,
             filter,
             range_deletes,
-            written,
+            deletes: Apart::default(),
             empty,
             capacity,
-            huge_from: huge_from(capacity).into(),
+            huge_from: huge_from(capacity),
             gaps_link: OnceLock::new(),
             has_expiring: AtomicBool::new(false),
             deletes_passed: 0.into(),
@@ -164,28 +150,21 @@ impl Memtable {
         }
     }
 
-    /// Reserves space for entries whose [`entry_bound`]s sum up to `bound`. The caller inserts the entries or
-    /// gives up, and then calls [`release`](Self::release) with the same number. Returns `false` if the
-    /// memtable is full.
-    pub(crate) fn try_reserve(&self, bound: usize) -> bool {
-        // Add the reservation before reading the used bytes. In this order, no entry of another writer is
-        // missed: it counts as reserved, as used, or briefly as both.
-        let promised = self.written.0.promised.fetch_add(bound, Ordering::AcqRel).saturating_add(bound);
-        let bytes = self.bytes_used().saturating_add(promised);
-        if bytes <= self.capacity {
-            if bytes >= self.huge_from.load(Ordering::Relaxed) {
-                self.huge_from.store(usize::MAX, Ordering::Relaxed);
-                self.arena.prefer_huge_pages();
-            }
-            return true;
-        }
-        self.written.0.promised.fetch_sub(bound, Ordering::AcqRel);
-        false
+    /// Whether it can take entries of this size. Nobody else may add any until their [`Inserter`] is made.
+    #[inline]
+    pub(crate) fn has_room_for(&self, size: Size) -> bool {
+        size.bytes <= self.capacity.saturating_sub(self.size())
+    }
+
+    /// The sum of the [`Size`]s of its entries, including those that are being inserted.
+    #[inline]
+    pub(crate) fn size(&self) -> usize {
+        self.arena.counters.size.load(Ordering::Relaxed)
     }
 
     /// Whether it takes new huge pages as it grows.
     pub(crate) fn takes_huge_pages(&self) -> bool {
-        !self.is_reused && huge_from(self.capacity) <= self.bytes_used()
+        !self.is_reused && self.huge_from <= self.size()
     }
 
     /// Takes the next huge pages, so that no writer waits while the system clears them.
@@ -193,78 +172,19 @@ impl Memtable {
         self.arena.populate_ahead(self.tree.used());
     }
 
-    /// Ends a reservation.
-    pub(crate) fn release(&self, bound: usize) {
-        self.written.0.promised.fetch_sub(bound, Ordering::AcqRel);
-    }
-
-    /// The bytes reserved by writers that have not finished. Zero while nobody inserts.
-    #[cfg(all(test, not(loom)))]
-    pub(crate) fn promised(&self) -> usize {
-        self.written.0.promised.load(Ordering::Acquire)
-    }
-
-    /// Adds an entry for which space is reserved. For a range delete, the key is the start and the value is
-    /// the end.
-    #[inline]
+    /// Adds an entry for which it [has room](Memtable::has_room_for). For a range delete, the key is the
+    /// start and the value is the end.
     pub(crate) fn insert(&self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
-        let entries = [(user_key, trailer, value)];
-        self.insert_into(user_key, trailer, value, &mut self.room_for(&entries), || None);
-        self.count(&entries);
+        let entry = (user_key, trailer, value);
+        Inserter::new(self, Size::of(entry), trailer.seqno()).insert(entry);
     }
 
-    /// Allocates the nodes of those entries that go to the tree.
-    #[inline(always)]
-    fn room_for(&self, entries: &[NewEntry<'_>]) -> Room {
-        let (mut count, mut bytes) = (0, 0);
-        for (key, _, value) in entries.iter().filter(|(_, trailer, _)| !is_range_delete(*trailer)) {
-            count += 1;
-            bytes += arena::node_bytes(key.len(), value.len());
-        }
-        self.arena.room(count, bytes)
-    }
-
-    /// Inserts an entry, which must then be [counted](Self::count). See [`EntryTree::insert`].
-    #[inline]
-    fn insert_into(
-        &self,
-        user_key: &[u8],
-        trailer: Trailer,
-        value: &[u8],
-        room: &mut Room,
-        search: impl Fn() -> Option<TreePosition>,
-    ) -> Option<TreePosition> {
-        if is_range_delete(trailer) {
-            self.range_deletes.insert(user_key, trailer.seqno(), value);
-            return None;
-        }
-        Some(self.tree.insert(user_key, trailer, value, room, &self.filter, search))
-    }
-
-    /// Updates the counters and the gaps for entries that were just inserted.
-    #[inline(always)]
-    fn count(&self, entries: &[NewEntry<'_>]) {
-        let newest = entries.iter().map(|(_, trailer, _)| trailer.seqno()).max().unwrap_or(0);
-        // `SeqCst` orders this update against readers that are recording a gap. See the `gaps` module.
-        self.written.0.max_seqno.fetch_max(newest, Ordering::SeqCst);
-        let (mut deletes, mut expiring) = (0, 0);
-        for &(_, trailer, value) in entries.iter().filter(|(_, trailer, _)| !is_lasting(*trailer)) {
-            match Entry::decode(trailer, value) {
-                Some(Entry::Delete) => deletes += 1,
-                Some(Entry::Value { expires_at: Some(_), .. }) => expiring += 1,
-                _ => {}
-            }
-        }
-        if deletes + expiring > 0 {
-            self.written.0.deletes.fetch_add(deletes + expiring, Ordering::Relaxed);
-        }
-        if expiring > 0 {
-            self.written.0.expiring.fetch_add(expiring, Ordering::Relaxed);
-            if !self.has_expiring() {
-                self.has_expiring.store(true, Ordering::Relaxed);
-            }
-        }
-        self.note_puts(entries);
+    /// Like [`insert`](Memtable::insert), for a batch.
+    #[cfg(test)]
+    fn insert_batch<'a>(&self, entries: impl Iterator<Item = tree::NewEntry<'a>> + Clone) {
+        let (mut size, newest) = (Size::default(), entries.clone().map(|entry| entry.1.seqno()).max());
+        entries.clone().for_each(|entry| size += Size::of(entry));
+        Inserter::new(self, size, newest.unwrap_or(0)).insert_batch(entries);
     }
 
     /// The newest entry of the key that the lookup's snapshot sees. The entry may be a delete. Range deletes
@@ -369,12 +289,12 @@ impl Memtable {
 
     /// The number of deletes of single keys. A put with an expiry counts too, because it turns into one.
     pub(crate) fn deletes(&self) -> u64 {
-        self.written.0.deletes.load(Ordering::Relaxed)
+        self.deletes.0.all.load(Ordering::Relaxed)
     }
 
     /// The number of puts with an expiry.
     pub(crate) fn expiring(&self) -> u64 {
-        self.written.0.expiring.load(Ordering::Relaxed)
+        self.deletes.0.expiring.load(Ordering::Relaxed)
     }
 
     /// Whether nothing was inserted.
@@ -382,8 +302,9 @@ impl Memtable {
         self.entries() == 0
     }
 
-    /// The newest sequence number of the entries. Zero if there are none.
+    /// The newest sequence number of the entries, including those that are being inserted. Zero if there are
+    /// none.
     pub(crate) fn max_seqno(&self) -> SeqNo {
-        self.written.0.max_seqno.load(Ordering::Relaxed)
+        self.arena.counters.max_seqno.load(Ordering::Relaxed)
     }
 }

@@ -19,9 +19,9 @@
 //!   the work for each tombstone logarithmic. Runs longer than [`LONGEST`] are not merged, so that no writer
 //!   is busy for long.
 //! - The memory of the runs is nearly linear in the number of tombstones (with a logarithmic factor), and
-//!   counts towards the memtable's size.
+//!   counts towards the memtable's used bytes.
 
-use super::arena::{Arena, Node};
+use super::arena::{Arena, Node, Room};
 use super::range_delete_index::RangeDeleteIndex;
 use crate::entry;
 use crate::pin::Pinned;
@@ -91,8 +91,8 @@ impl RangeDeletes {
     }
 
     /// Deletes every key from `start` to `end` (exclusive).
-    pub(super) fn insert(&self, start: &[u8], seqno: SeqNo, end: &[u8]) {
-        let node = self.arena.node(start, entry::range_delete(seqno), end);
+    pub(super) fn insert(&self, start: &[u8], seqno: SeqNo, end: &[u8], room: &mut Room) {
+        let node = self.arena.node_in(room, start, entry::range_delete(seqno), end);
         loop {
             let younger = self.youngest();
             self.arena.set_next(node, younger);

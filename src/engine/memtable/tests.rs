@@ -1,4 +1,4 @@
-//! Tests of the memtable: comparisons with simple models, reservations of space, and reads while other
+//! Tests of the memtable: comparisons with simple models, its capacity, and reads while other
 //! threads write.
 
 use super::*;
@@ -29,19 +29,14 @@ fn filled(seed: u64, count: u64) -> (Arc<Memtable>, Model) {
     let mut random = Random::new(seed);
     let memtable = Arc::new(Memtable::new(count as usize * 400 + 100_000));
     let mut model = Model::new();
-    let mut bounds = 0;
     for seqno in 1..=count {
         let kind = if random.below(4) == 0 { Kind::Delete } else { Kind::Put };
         let key = random_key(&mut random);
         let value = if kind == Kind::Put { random_value(&mut random) } else { Vec::new() };
         let trailer = Trailer::new(seqno, kind);
-        let bound = entry_bound(key.len(), value.len());
-        assert!(memtable.try_reserve(bound));
         memtable.insert(&key, trailer, &value);
-        memtable.release(bound);
-        // An entry may need new blocks on all levels. The entries before it have reserved space for them.
-        bounds += bound;
-        assert!(memtable.bytes_used() <= bounds + 1024);
+        // An entry may need new blocks on all levels.
+        assert!(memtable.bytes_used() <= memtable.size() + 1024);
         model.insert((key, Reverse(trailer)), value);
     }
     (memtable, model)
@@ -131,7 +126,7 @@ fn ascending_descending_and_alternating_keys_are_all_in_order() {
     let orders: [fn(u64) -> u64; 4] =
         [|i| i, |i| 10_000 - i, |i| if i % 2 == 0 { i } else { 10_000 - i }, |i| i % 100 * 100 + i / 100];
     for order in orders {
-        let memtable = Arc::new(Memtable::new(10_000 * entry_bound(8, 8)));
+        let memtable = Arc::new(Memtable::new(10_000 * (16 + ENTRY_BYTES)));
         for i in 0..10_000 {
             let key = order(i).to_be_bytes();
             memtable.insert(&key, Trailer::new(i + 1, Kind::Put), &key);
@@ -164,7 +159,6 @@ fn an_empty_memtable_has_nothing() {
     let mut cursor = memtable.cursor();
     assert!(!cursor.first() && !cursor.last() && !cursor.next() && !cursor.prev());
     assert!(!cursor.seek(b"", Trailer::FIRST) && !cursor.seek_before(b"\xff", Trailer::LAST));
-    assert!(!memtable.try_reserve(1));
 }
 
 #[test]
@@ -202,34 +196,17 @@ fn values_outlive_their_memtable() {
 }
 
 #[test]
-fn reservations_never_promise_more_than_there_is() {
-    let bound = entry_bound(8, 100);
-    let memtable = Arc::new(Memtable::new(bound * 1000));
-    assert!(!memtable.try_reserve(usize::MAX));
-    assert!(memtable.try_reserve(bound * 1000));
-    assert!(!memtable.try_reserve(bound));
-    memtable.release(bound * 1000);
-    // Entries use less than their bound, so more than a thousand fit. An insert without space would panic.
-    let total: u64 = thread::scope(|scope| {
-        let writer = |thread: u64| {
-            let memtable = &memtable;
-            scope.spawn(move || {
-                let mut done = 0;
-                while memtable.try_reserve(bound) {
-                    let seqno = done * 4 + thread + 1;
-                    memtable.insert(&seqno.to_be_bytes(), Trailer::new(seqno, Kind::Put), &[7; 100]);
-                    memtable.release(bound);
-                    done += 1;
-                }
-                done
-            })
-        };
-        let writers = [0, 1, 2, 3].map(writer);
-        writers.into_iter().map(|writer| writer.join().unwrap()).sum()
-    });
-    assert_eq!(memtable.entries(), total);
-    assert_eq!(memtable.promised(), 0);
-    assert!(total > 1000);
+fn the_shortest_entries_fit_as_long_as_there_is_room() {
+    let orders: [fn(u32) -> u32; 3] = [|number| number, |number| !number, u32::reverse_bits];
+    for order in orders {
+        let memtable = Memtable::new(1 << 20);
+        let size = Size::of((&[0; 4], Trailer::new(1, Kind::Put), b""));
+        // An insert without space would panic.
+        for number in (1..).take_while(|_| memtable.has_room_for(size)) {
+            memtable.insert(&order(number).to_be_bytes(), Trailer::new(number.into(), Kind::Put), b"");
+        }
+        assert_eq!(memtable.entries() as usize, (1 << 20) / size.bytes);
+    }
 }
 
 fn ranges(model: &[RangeTombstone]) -> impl Iterator<Item = (&[u8], &[u8], u64)> {
@@ -336,7 +313,7 @@ fn range_deletions_agree_with_the_model() {
 fn readers_meet_every_entry_that_was_inserted_before_they_looked() {
     const WRITERS: u64 = 3;
     const EACH: u64 = 4000;
-    let memtable = Arc::new(Memtable::new((WRITERS * EACH) as usize * entry_bound(8, 16)));
+    let memtable = Arc::new(Memtable::new((WRITERS * EACH) as usize * (24 + ENTRY_BYTES)));
     // How many entries each writer has inserted.
     let done: [std::sync::atomic::AtomicU64; WRITERS as usize] = Default::default();
     let key_of = |writer: u64, i: u64| (((i.wrapping_mul(0x9e37_79b9) % 512) << 8) | writer).to_be_bytes();

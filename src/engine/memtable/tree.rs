@@ -64,19 +64,14 @@ const LEVELS: usize = 16;
 /// The blocks of level 1 share so many locks.
 const PARENT_LOCKS: usize = if cfg!(loom) { 2 } else { 64 };
 
-/// The number of blocks that a memtable of `bytes` bytes may need.
+/// The number of blocks that entries with a [`Size`](super::Size) of `bytes` may need.
 ///
 /// A split makes two blocks, and sometimes one for a new root. At least half of a leaf's slots are filled
 /// between one split and the next split at the same position. So all levels together have at most 0.34 blocks
-/// for each entry. All blocks count towards the memtable's used bytes, even those that were split. The worst
-/// case is a tree of full leaves, built from the smallest entries in ascending order, followed by one batch
-/// that adds an entry to each leaf. That makes less than one block for each 100 bytes.
+/// for each entry, even with those that were split. That is one for 164 bytes of the shortest entries.
 pub(super) fn blocks_for(bytes: usize) -> usize {
-    bytes / 80 + 64
+    bytes / 128 + 64
 }
-
-/// The bytes of blocks to reserve for an entry.
-pub(super) const ENTRY_SHARE: usize = 48;
 
 /// A concurrent B-tree that orders the entries of a memtable. See the module documentation.
 pub(super) struct EntryTree {

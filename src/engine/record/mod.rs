@@ -18,7 +18,6 @@ mod writer;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use header::encode_header;
 pub(crate) use header::{LogKey, begin_log, peek_header, peek_key};
-pub(crate) use packed::{INDEX, Packed};
 pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record};
 pub(crate) use salvage::{Damage, Salvage};
 pub(crate) use writer::{Framing, WholeSegment, append_encrypted, append_record};
@@ -57,14 +56,14 @@ const OPERANDS_OR_EXPIRIES: u32 = 2;
 /// not know this would mistake them for damage.
 const COMMIT_TIMES: u32 = 4;
 
-/// An incompatible feature of the write-ahead log: commits may be [`Packed`], and the segment may also be a
-/// table.
+/// An incompatible feature of the write-ahead log: commits may be [`packed`], and the segment may also be a
+/// table. Only earlier releases set it.
 const PACKED_VALUES: u32 = 8;
 
 /// The features of a new segment of the write-ahead log.
 pub(crate) fn segment_features(keeps_changes: bool) -> Features {
     Features {
-        incompatible: OPERANDS_OR_EXPIRIES | COMMIT_TIMES | PACKED_VALUES,
+        incompatible: OPERANDS_OR_EXPIRIES | COMMIT_TIMES,
         read_only_compatible: if keeps_changes { KEPT_CHANGES } else { 0 },
         compatible: 0,
     }
@@ -83,7 +82,10 @@ impl LogKind {
     /// The feature bits that this version of Esker knows.
     pub(crate) fn features(self) -> Features {
         match self {
-            LogKind::Wal => segment_features(true),
+            LogKind::Wal => {
+                let written = segment_features(true);
+                Features { incompatible: written.incompatible | PACKED_VALUES, ..written }
+            }
             LogKind::Manifest => Features { read_only_compatible: RECORDED_OPTIONS, ..Features::default() },
         }
     }

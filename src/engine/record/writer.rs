@@ -150,8 +150,7 @@ pub(crate) fn append_record(
     Framing::of(number, false).append(out, offset, synced, payload_parts);
 }
 
-/// A segment of the write-ahead log that is built in memory, and then written at once. It takes any commit
-/// that is not packed.
+/// A segment of the write-ahead log that is built in memory, and then written at once.
 pub(crate) struct WholeSegment {
     bytes: Vec<u8>,
     framing: Framing,

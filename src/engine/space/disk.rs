@@ -84,7 +84,7 @@ struct Attempts {
     wanted: Option<Need>,
     /// The size of the write for which the last one failed, or 0.
     refused: u64,
-    /// The bytes that the memtables had taken at the last one, and whether it was for a delete.
+    /// The last sequence number that the last one has seen, and whether it was for a delete.
     seen: Option<(u64, bool)>,
 }
 
@@ -399,11 +399,11 @@ impl Disk {
         if state.turns[Work::Freeing as usize] { None } else { state.attempts.wanted.take() }
     }
 
-    /// Takes note of an attempt that began when the memtables had `taken` so many bytes.
-    pub(crate) fn note_attempt(&self, need: Need, taken: u64, is_enough: bool) {
+    /// Takes note of an attempt that has seen the writes up to `seqno`.
+    pub(crate) fn note_attempt(&self, need: Need, seqno: u64, is_enough: bool) {
         let attempts = &mut self.lock().attempts;
         attempts.refused = if is_enough { 0 } else { need.bytes };
-        attempts.seen = attempts.seen.max(Some((taken, need.deletes)));
+        attempts.seen = attempts.seen.max(Some((seqno, need.deletes)));
     }
 
     /// The size of the write for which the last attempt has failed, or 0.
@@ -411,9 +411,9 @@ impl Disk {
         self.lock().attempts.refused
     }
 
-    /// Whether an attempt has seen all that the memtables have `taken`, and tried as hard as `need` deserves.
-    pub(crate) fn has_tried(&self, need: Need, taken: u64) -> bool {
-        self.lock().attempts.seen >= Some((taken, need.deletes))
+    /// Whether an attempt has seen the writes up to `seqno`, and tried as hard as `need` deserves.
+    pub(crate) fn has_tried(&self, need: Need, seqno: u64) -> bool {
+        self.lock().attempts.seen >= Some((seqno, need.deletes))
     }
 }
 

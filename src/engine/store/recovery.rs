@@ -11,20 +11,20 @@ use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::keyspaces::{KeyspaceState, Keyspaces, Sealed};
 use crate::manifest::{Ages, KeyspaceId, LoadReport, RecordedKeyspace, StoreState, VersionSet};
-use crate::memtable::{Memtable, entry_bound};
+use crate::memtable::{Memtable, Size};
 use crate::metrics;
 use crate::read::ReadState;
 use crate::record::LogEnd;
 use crate::sorted::FlatMap;
 use crate::tables::{FormatRegistry, TableCache};
 use crate::wal::{self, TornLog};
-use crate::write::commit_state::ENTRY_BYTES;
 use crate::write::committer::Committer;
 use crate::write::limits::WriteLimits;
 use esker_table::{SeqNo, Slice, Trailer};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// What was found and done when the store was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -270,7 +270,7 @@ impl Recovered {
     pub(super) fn hand_over(&self, committer: &Committer, keyspaces: &Keyspaces) {
         for keyspace in self.keyspaces.values() {
             for sealed in keyspace.state.sealed() {
-                committer.backpressure.add_sealed_bytes(sealed.bytes);
+                committer.backpressure.add_sealed_bytes(sealed.mem.size());
             }
             if keyspace.state.read_state().is_timed() {
                 keyspace.state.note_expiring();
@@ -351,29 +351,25 @@ impl RecoveredKeyspace {
         limits: &WriteLimits,
     ) -> io::Result<usize> {
         metrics::step();
-        let bound = entry_bound(key.len(), value.len());
+        let size = Size::of((key, trailer, value));
         let mut mem = self.state.memtable();
-        if mem.bytes_used() >= limits.memtable_bytes || !mem.try_reserve(bound) {
-            let fresh = Arc::new(Memtable::try_new(limits.memtable_capacity(0).max(bound * 2))?);
+        if mem.size() >= limits.memtable_bytes || !mem.has_room_for(size) {
+            let fresh = Arc::new(Memtable::try_new(limits.memtable_capacity(size.bytes))?);
             let sealed = Sealed {
-                bytes: mem.bytes_used(),
                 seqno: mem.max_seqno(),
                 mem,
                 lsn: 0,
+                at: Duration::ZERO,
                 first_segment: self.first_segment.take(),
                 last_unlogged: None,
             };
             self.state.seal(sealed, fresh.clone());
-            // A new memtable of this capacity always has enough space.
-            let _ = fresh.try_reserve(bound);
             mem = fresh;
         }
         self.first_segment.get_or_insert(segment);
         mem.insert(key, trailer, value);
-        mem.release(bound);
-        let bytes = key.len() + value.len() + ENTRY_BYTES;
-        self.bytes += bytes;
-        Ok(bytes)
+        self.bytes += size.bytes;
+        Ok(size.bytes)
     }
 }
 

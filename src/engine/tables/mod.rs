@@ -33,7 +33,6 @@ pub(crate) use prefix_filter::{PrefixFilter, PrefixFilterBuilder, ScanPrefix};
 pub(crate) use registry::FormatRegistry;
 #[cfg(feature = "testing")]
 pub(crate) use segment::SegmentFormat;
-pub(crate) use segment::SegmentIndex;
 pub use shared_cache::Cache;
 pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{MIN_CREDIT, TableCache, TableSlot};

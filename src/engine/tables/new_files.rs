@@ -8,7 +8,7 @@ use crate::encryption::{FinishedFile, TableOutput};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
-use crate::fs::{Env, again_if_interrupted, refuses_links};
+use crate::fs::{Env, again_if_interrupted};
 use crate::manifest::{AddedFile, FileMeta, VersionSet};
 use crate::sync::std_lock;
 use esker_table::{FormatId, Properties, TableFormat, TableWriter, Trailer, WriteOptions};
@@ -152,43 +152,14 @@ impl<'a> NewFiles<'a> {
             _ => table.sync()?,
         }
         amend(&mut summary.properties);
-        let meta = self.record(number, format, finished.len, summary.properties);
+        let guard = self.set.guard(number);
+        let meta =
+            FileMeta::written(number, format, finished.len, summary.properties, self.now_millis, guard);
         Ok(FileMeta { key_source: finished.key_source, checksum: Some(finished.checksum), ..meta })
     }
 
-    /// The record of a complete table of `len` bytes.
-    pub(crate) fn record(&self, number: u64, format: FormatId, len: u64, properties: Properties) -> FileMeta {
-        FileMeta::written(number, format, len, properties, self.now_millis, self.set.guard(number))
-    }
-
-    /// Makes an existing file one of the job's, by a second name. Returns its number, or `None` if the file
-    /// system has no links.
-    pub(crate) fn link(&mut self, existing: FileName) -> Result<Option<u64>> {
-        let number = self.set.new_file_number();
-        let path = (self.name)(number).path(self.dir);
-        match self.env.hard_link(&existing.path(self.dir), &path) {
-            Err(error) if refuses_links(error.kind()) => return Ok(None),
-            linked => linked.map_err(|e| Error::io(&path, "link", e))?,
-        }
-        self.written.push(number);
-        Ok(Some(number))
-    }
-
-    /// Makes sure that the file [linked](NewFiles::link) as `number` has the `len` bytes that `existing` has
-    /// now. A program's environment may make a copy instead of a link.
-    pub(crate) fn renew_link(&self, existing: FileName, number: u64, len: u64) -> Result<()> {
-        let path = (self.name)(number).path(self.dir);
-        if self.env.file_len(&path).map_err(|e| Error::io(&path, "look at", e))? == len {
-            return Ok(());
-        }
-        self.remove(number);
-        let linked =
-            self.env.hard_link(&existing.path(self.dir), &path).and_then(|()| self.env.sync_file(&path));
-        linked.map_err(|e| Error::io(&path, "link", e))
-    }
-
     /// Removes a file of the job. If that fails, the next opening removes it.
-    pub(crate) fn remove(&self, number: u64) {
+    fn remove(&self, number: u64) {
         let _ = self.env.remove_file(&(self.name)(number).path(self.dir));
     }
 

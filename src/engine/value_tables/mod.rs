@@ -1,7 +1,6 @@
 //! Long values, which are kept apart from their keys.
 //!
-//! A long value is written to a *value table*: a table in the format `block`, or an [adopted](adoption)
-//! segment of the log, that is in no level. The table in the level gets a
+//! A flush writes a long value to a *value table*: a table that is in no level. The table in the level gets a
 //! [pointer](crate::entry::ValuePlace), so compactions copy only that. A version needs a value table as long
 //! as one of its tables points into it.
 //!
@@ -14,7 +13,6 @@
 //! The MANIFEST [counts](crate::manifest::Pointers) the live bytes. From these, the picker `value_gc` chooses
 //! the [`Moves`].
 
-mod adoption;
 mod moves;
 mod reader;
 mod repair;

@@ -1,6 +1,5 @@
 //! [`ValueTables`]: the value tables of a version, in which pointers are followed.
 
-use super::adoption::UNLISTED;
 use crate::entry::{ValuePlace, is_lasting};
 use crate::error::{Error, Result, shown};
 use crate::manifest::{FileMeta, Version};
@@ -8,6 +7,10 @@ use crate::tables::{TableCache, TableSlot};
 use esker_table::{LookupKey, ReadOptions, Run, SeqNo, Slice, Trailer};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The collected property of a table in the format `segment` that holds entries which its index does not
+/// list.
+const UNLISTED: &str = "esker.unlisted";
 
 /// The value tables of a version. Each is opened at its first use.
 pub(crate) struct ValueTables {

@@ -1,13 +1,10 @@
 //! [`NewValues`]: writes long values to [value tables](super).
 
-use super::adoption::Adoption;
 use crate::entry::{Entry, ValuePlace};
 use crate::error::Result;
 use crate::manifest::{AddedFile, FileMeta, MAX_LEVELS};
-use crate::memtable::Memtable;
 use crate::options::{Compression, KeyspaceOptions};
 use crate::tables::{NewFiles, NewTable};
-use crate::wal::ValueSegment;
 use esker_format_block::BlockFormat;
 use esker_table::{SeqNo, Trailer, WriteOptions};
 use std::sync::Arc;
@@ -33,8 +30,6 @@ pub(crate) struct NewValues<'a> {
     table: Option<NewTable<'a>>,
     /// The bytes of its values.
     bytes: u64,
-    /// The segments of the log whose values need not be written.
-    adoptions: Vec<Adoption>,
 }
 
 impl<'a> NewValues<'a> {
@@ -45,30 +40,7 @@ impl<'a> NewValues<'a> {
     ) -> NewValues<'a> {
         // No lookup comes in vain, so there is no filter.
         let options = WriteOptions::default().with_compression(compression).with_filter_bits(0);
-        NewValues {
-            collected,
-            options,
-            max_bytes: max_bytes.min(VALUE_TABLE_BYTES),
-            table: None,
-            bytes: 0,
-            adoptions: Vec::new(),
-        }
-    }
-
-    /// Leaves the long values of `memtables` in those of the log's `segments` that are worth it.
-    pub(crate) fn adopt(
-        &mut self,
-        mut segments: Vec<ValueSegment>,
-        memtables: &[Arc<Memtable>],
-        files: &mut NewFiles<'a>,
-    ) -> Result<()> {
-        // It must be a table that this could have written.
-        segments.retain(|segment| {
-            segment.file.as_ref().is_some_and(|file| file.len() <= self.max_bytes)
-                && segment.values.iter().all(|value| value.compression == self.options.compression)
-        });
-        self.adoptions = Adoption::begin(segments, memtables, files)?;
-        Ok(())
+        NewValues { collected, options, max_bytes: max_bytes.min(VALUE_TABLE_BYTES), table: None, bytes: 0 }
     }
 
     /// Stores the value of a put. Puts must come in the order of a table.
@@ -79,9 +51,6 @@ impl<'a> NewValues<'a> {
         seqno: SeqNo,
         value: &[u8],
     ) -> Result<ValuePlace> {
-        if let Some(place) = self.adoptions.iter_mut().find_map(|adoption| adoption.take(key, seqno)) {
-            return Ok(place);
-        }
         if self.bytes >= self.max_bytes {
             self.close(files)?;
         }
@@ -96,11 +65,6 @@ impl<'a> NewValues<'a> {
             u32::try_from(table.writer.estimated_size().saturating_sub(before)).unwrap_or(u32::MAX).max(1);
         self.bytes += u64::from(bytes);
         Ok(ValuePlace { table: table.number, bytes })
-    }
-
-    /// Finishes the adopted segments. No value may follow.
-    pub(crate) fn close_adoptions(&mut self, files: &mut NewFiles<'a>) -> Result<()> {
-        self.adoptions.drain(..).try_for_each(|adoption| adoption.finish(self.collected.clone(), files))
     }
 
     /// Finishes the value table, if there is one.

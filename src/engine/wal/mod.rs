@@ -20,13 +20,11 @@
 mod follow;
 mod replay;
 mod segment;
-mod value_segment;
 
 pub(crate) use follow::{Follower, LogPlace};
 pub use replay::TornLog;
 pub(crate) use replay::{Known, LogFiles, Progress, Replay, remove_empty, replay, replay_after, settle};
 pub(crate) use segment::Segment;
-pub(crate) use value_segment::{LoggedValue, ValueSegment};
 
 use crate::fs::Env;
 use crate::fs::filename::FileName;

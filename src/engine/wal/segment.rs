@@ -4,9 +4,7 @@ use crate::encryption::Keys;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, ReadyPages, WritableFile};
 use crate::options::TableIo;
-use crate::record::{
-    HEADER_LEN, INDEX, LogHeader, LogKey, LogKind, append_encrypted, append_record, begin_log,
-};
+use crate::record::{HEADER_LEN, LogHeader, LogKey, LogKind, append_encrypted, begin_log};
 use crate::sync::{AtomicU64, Mutex, Ordering, lock};
 use crate::{Error, Result};
 use esker_table::footer::Features;
@@ -49,9 +47,6 @@ pub(crate) struct Segment {
     is_mapped: bool,
     /// Held during a sync. True after a sync has failed.
     sync_failed: Mutex<bool>,
-    /// Whether the file is a table, which nothing may touch. Held while it becomes one, and while its zeros
-    /// are cut off.
-    has_index: Mutex<bool>,
 }
 
 impl Segment {
@@ -122,7 +117,6 @@ impl Segment {
             has_rest: AtomicBool::new(false),
             is_mapped,
             sync_failed,
-            has_index: Mutex::new(false),
         })
     }
 
@@ -134,10 +128,6 @@ impl Segment {
     /// Returns a reference that is dead once the file is closed.
     pub(crate) fn watch_file(&self) -> Weak<()> {
         Arc::downgrade(&self.while_open)
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
     }
 
     /// How many bytes were appended, including the header. Outside of a lease, the next record goes here.
@@ -263,26 +253,6 @@ impl Segment {
     /// # Errors
     /// `Io`.
     pub(crate) fn end_here(&self) -> Result<()> {
-        let has_index = lock(&self.has_index);
-        if *has_index { Ok(()) } else { self.cut_zeros() }
-    }
-
-    /// Ends the file of a closed segment with a record that holds `index`, which makes it a table. It must
-    /// not be encrypted.
-    ///
-    /// # Errors
-    /// `Io`. The records stay intact.
-    pub(crate) fn end_with_index(&self, index: &[u8]) -> Result<()> {
-        let mut has_index = lock(&self.has_index);
-        self.cut_zeros()?;
-        let mut record = Vec::new();
-        append_record(&mut record, self.number, self.len(), HEADER_LEN as u64, &[&INDEX, index]);
-        self.append(&mut record)?;
-        *has_index = true;
-        Ok(())
-    }
-
-    fn cut_zeros(&self) -> Result<()> {
         if self.room_end.swap(u64::MAX, Ordering::Relaxed) > 0 || self.is_mapped {
             self.file.take_back(self.len()).map_err(|e| Error::io(&self.path, "shorten", e))?;
         }

@@ -2,14 +2,13 @@
 //!
 //! Writers are slowed early and gently, so that they seldom have to stop. Each limited resource has a *soft*
 //! and a *hard* limit. Between the two, the [rate](Pace) of all writers together falls. At the hard limit,
-//! they wait for background work. The resources are the memory of memtables, the runs of L0, the runs of
-//! the deeper levels, and dead bytes.
+//! they wait for background work. The resources are the memory of the store's memtables, and the debt of each
+//! keyspace.
 //!
 //! A slowed write waits for its turn in the [`Schedule`]. A stopped write continues as soon as background
 //! work has brought all resources below their hard limits, and fails if background work fails. Writers wait
 //! on a condition variable that background work signals.
 
-use super::commit_state::ENTRY_BYTES;
 use super::limits::WriteLimits;
 use super::schedule::Schedule;
 use crate::batch::Ops;
@@ -17,8 +16,9 @@ use crate::context::StoreContext;
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::event::Event;
-use crate::keyspaces::{KeyspaceState, Keyspaces, Memtables, Pace, is_debt};
+use crate::keyspaces::{Cause, KeyspaceState, Keyspaces, Memtables, Pace};
 use crate::manifest::KeyspaceId;
+use crate::memtable::ENTRY_BYTES;
 use crate::sorted::FlatMap;
 use crate::sync::{Apart, std_lock};
 use crate::workers::Workers;
@@ -34,6 +34,9 @@ const MAX_ASKED_DELAY: Duration = Duration::from_millis(10);
 /// to.
 const FEW_KEYSPACES: usize = 16;
 
+/// The counters of [`Filled`] may lack 1/`PRECISION` of the active bytes.
+const PRECISION: usize = 1024;
+
 /// Does a piece of background work and returns whether there was any. Writers call it if there are no
 /// background threads.
 pub(crate) type Step<'a> = &'a dyn Fn() -> Result<bool>;
@@ -47,9 +50,9 @@ pub(crate) struct Backpressure {
     filled: Apart<Filled>,
     /// Bytes in sealed memtables that are not flushed yet.
     sealed_bytes: AtomicUsize,
-    /// One for each reason, and for a debt one for each keyspace. So no write queues behind those of another
+    /// One for each cause, and for a debt one for each keyspace. So no write queues behind those of another
     /// keyspace that is overrun.
-    schedules: Mutex<FlatMap<(&'static str, Option<KeyspaceId>), Schedule>>,
+    schedules: Mutex<FlatMap<(Cause, Option<KeyspaceId>), Schedule>>,
     /// The schedules go by real time from here on, because an environment's clock need not advance during a
     /// sleep.
     opened: Instant,
@@ -59,7 +62,8 @@ pub(crate) struct Backpressure {
     pub(crate) counters: StallCounters,
 }
 
-/// The counters that each commit writes.
+/// Counters that each commit reads. They change only under the commit lock, and seldom enough to stay in the
+/// caches of all cores.
 #[derive(Default)]
 struct Filled {
     /// Bytes in active memtables.
@@ -125,14 +129,10 @@ impl Progress {
 
 /// Fails if the keyspace is at a hard limit, and a full disk blocks its compactions.
 fn check_room(keyspace: &KeyspaceState) -> Result<()> {
-    if !is_at_hard_limit(keyspace) {
+    if !matches!(keyspace.backlog.pace(), Pace::Stop { .. }) {
         return Ok(());
     }
     std_lock(&keyspace.backlog.lack_of_room).clone().map_or(Ok(()), Err)
-}
-
-fn is_at_hard_limit(keyspace: &KeyspaceState) -> bool {
-    keyspace.backlog.l0_runs.load(Ordering::Relaxed) >= keyspace.backlog.limits().l0_runs.1
 }
 
 fn cost(nanos_per_byte: u64, bytes: usize) -> Duration {
@@ -190,8 +190,8 @@ impl Backpressure {
                 let bytes = ops.byte_len() + ops.count() as usize * ENTRY_BYTES;
                 self.delay(Some(keyspace), cost(nanos_per_byte, bytes), Duration::MAX, why, step)
             }
-            Pace::Stop { why } if no_stall => Err(Error::Busy { what: why }),
-            Pace::Stop { why } => match self.wait_for_room(keyspace, why, step) {
+            Pace::Stop { why } if no_stall => Err(Error::Busy { what: why.words() }),
+            Pace::Stop { why } => match self.wait_for_room(keyspace, why.words(), step) {
                 Err(error) if error.is_out_of_space() && only_deletes(ops) => Ok(()),
                 waited => waited,
             },
@@ -236,7 +236,7 @@ impl Backpressure {
     pub(crate) fn stall_of(&self, keyspace: &KeyspaceState) -> Option<&'static str> {
         match self.pace_of(keyspace) {
             Pace::Free => self.why_stopped(),
-            Pace::Slow { why, .. } | Pace::Stop { why } => Some(why),
+            Pace::Slow { why, .. } | Pace::Stop { why } => Some(why.words()),
         }
     }
 
@@ -266,7 +266,7 @@ impl Backpressure {
         }
         let named: BTreeSet<KeyspaceId> = ops.iter().map(|op| op.keyspace).collect();
         let named = named.into_iter().filter_map(|id| keyspaces.by_id.get(&id));
-        named.max_by_key(|keyspace| self.pace_of(keyspace).urgency()).cloned()
+        named.max_by_key(|keyspace| self.pace_of(keyspace)).cloned()
     }
 
     #[inline(always)]
@@ -276,20 +276,18 @@ impl Backpressure {
 
     fn slowest_pace(&self) -> Pace {
         let keyspaces = self.keyspaces.read();
-        keyspaces
-            .iter()
-            .map(|keyspace| self.pace_of(keyspace))
-            .max_by_key(|pace| pace.urgency())
-            .unwrap_or(Pace::Free)
+        keyspaces.iter().map(|keyspace| self.pace_of(keyspace)).max().unwrap_or(Pace::Free)
     }
 
+    #[inline]
     fn pace_of(&self, keyspace: &KeyspaceState) -> Pace {
-        keyspace.backlog.pace(Memtables {
+        let memtables = Memtables {
             sealed_bytes: self.sealed_bytes() as u64,
             sealed_limit: self.limits.sealed_bytes as u64,
             active_bytes: self.active_bytes() as u64,
             active_limit: self.limits.memtable_bytes as u64,
-        })
+        };
+        keyspace.backlog.pace().max(memtables.pace(keyspace.backlog.flush_rate()))
     }
 
     /// Waits for the turn of a write, or until background work has caught up or failed.
@@ -299,12 +297,12 @@ impl Backpressure {
         keyspace: Option<&KeyspaceState>,
         cost: Duration,
         patience: Duration,
-        why: &'static str,
+        why: Cause,
         step: Step<'_>,
     ) -> Result<()> {
         // A store without threads does the same however fast it runs.
         let now = if self.workers.stepped { Duration::ZERO } else { self.opened.elapsed() };
-        let queue = (why, keyspace.filter(|_| is_debt(why)).map(|keyspace| keyspace.id));
+        let queue = (why, keyspace.filter(|_| Cause::DEBTS.contains(&why)).map(|keyspace| keyspace.id));
         let Some(wait) = std_lock(&self.schedules).entry(queue).or_default().book(cost, patience, now) else {
             return Ok(());
         };
@@ -325,7 +323,7 @@ impl Backpressure {
         if self.pace(None) == Pace::Free {
             std_lock(&self.schedules).clear();
         }
-        self.note_stall(why, began);
+        self.note_stall(why.words(), began);
         Ok(())
     }
 
@@ -372,19 +370,23 @@ impl Backpressure {
         self.filled.0.active_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_active_bytes(&self, bytes: usize) {
-        self.filled.0.active_bytes.store(bytes, Ordering::Relaxed);
-    }
-
     #[inline]
     pub(crate) fn taken_bytes(&self) -> u64 {
         self.filled.0.taken_bytes.load(Ordering::Relaxed)
     }
 
-    /// Called under the commit lock, so the addition need not be atomic.
+    /// Takes note that a commit has let the active memtables grow to so many bytes.
     #[inline]
-    pub(super) fn add_taken_bytes(&self, bytes: usize) {
-        self.filled.0.taken_bytes.store(self.taken_bytes() + bytes as u64, Ordering::Relaxed);
+    pub(super) fn note_growth(&self, bytes: usize) {
+        if bytes - self.active_bytes() >= bytes / PRECISION {
+            self.set_active_bytes(bytes);
+        }
+    }
+
+    pub(super) fn set_active_bytes(&self, bytes: usize) {
+        let taken = self.taken_bytes() + bytes.saturating_sub(self.active_bytes()) as u64;
+        self.filled.0.taken_bytes.store(taken, Ordering::Relaxed);
+        self.filled.0.active_bytes.store(bytes, Ordering::Relaxed);
     }
 
     pub(crate) fn add_sealed_bytes(&self, bytes: usize) {

@@ -1,4 +1,4 @@
-//! [`CommitState`]: what the commit lock protects, and how a write reserves its room in the memtables.
+//! [`CommitState`]: what the commit lock protects, and how a write takes its room in the memtables.
 
 use super::hidden::KeyspaceBits;
 use super::log::LogBuffer;
@@ -9,10 +9,11 @@ use crate::conflicts::{ExpiryConflicts, ReadSet, RecentWrites, Searches};
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
-use crate::memtable::{Memtable, entry_bound};
+use crate::memtable::{Inserter, Memtable, Size};
 use crate::options::Durability;
 use crate::watches::Watches;
 use esker_table::SeqNo;
+use esker_table::stripes::{LazyStripes, Share};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use std::sync::Arc;
 #[repr(C)]
 pub(crate) struct CommitState {
     pub(super) next_seqno: SeqNo,
+    /// The sum of the sizes of the active memtables.
     pub(super) active_bytes: usize,
     pub(super) log: LogBuffer,
     pub(super) active: BTreeMap<KeyspaceId, ActiveMemtable>,
@@ -37,34 +39,16 @@ pub(crate) struct CommitState {
 pub(super) struct ActiveMemtable {
     pub(super) keyspace: Arc<KeyspaceState>,
     pub(super) mem: Arc<Memtable>,
+    /// The references that writers clone. They would all change the count of a single one.
+    shares: LazyStripes<Share<Memtable>>,
     /// The log segment with the memtable's first record. `None` if the memtable is empty or not logged.
     pub(super) first_segment: Option<u64>,
     /// The sequence number of its last write that is not in the log, if it has one.
     pub(super) last_unlogged: Option<SeqNo>,
-    /// The estimated memory of its entries.
-    pub(super) bytes: usize,
-    /// The estimated memory of all other active memtables when this one began.
-    pub(super) bytes_of_others: usize,
 }
-
-/// The estimated memory of an entry, besides its key and value. In a memtable an entry takes 50 bytes if keys
-/// come in random order, and 42 if they ascend. During the flush, the table's filter also keeps a hash of 8
-/// bytes for each entry. After a recovery, memtables are counted with their real memory use instead.
-pub(crate) const ENTRY_BYTES: usize = 56;
-
-/// The estimated extra memory of a range delete, compared with other entries. This is the average size per
-/// range delete of the memtable's range delete index.
-const RANGE_DELETE_BYTES: usize = 128;
 
 /// If a range delete covers more entries of the active memtable than this, the memtable is sealed first.
 const COVERED_ENTRIES: u64 = 16 << 10;
-
-/// The estimated memory of an operation.
-#[inline]
-fn memory_of(op: &Op<'_>) -> usize {
-    let order = if op.range_end().is_some() { RANGE_DELETE_BYTES } else { 0 };
-    op.key.len() + op.value.len() + ENTRY_BYTES + order
-}
 
 /// The room that a write takes in the memtables. It is summed up before the commit lock is taken.
 pub(super) struct Demand {
@@ -83,12 +67,11 @@ enum Parts {
 #[derive(Default)]
 struct Part {
     keyspace: KeyspaceId,
-    /// Set when the room is reserved.
-    mem: Option<Arc<Memtable>>,
-    /// Bytes to reserve in the memtable.
-    bound: usize,
-    /// The estimated memory.
-    bytes: usize,
+    size: Size,
+    /// The position of its last operation in the write.
+    last: u64,
+    /// Set when the room is taken.
+    inserter: Option<Inserter<Share<Memtable>>>,
 }
 
 #[inline]
@@ -98,18 +81,15 @@ fn needs_check(op: &Op<'_>) -> bool {
 
 impl Part {
     #[inline]
-    fn add(&mut self, op: &Op<'_>) {
+    fn add(&mut self, op: &Op<'_>, position: u64) {
         self.keyspace = op.keyspace;
-        self.bound += entry_bound(op.key.len(), op.value.len());
-        self.bytes += memory_of(op);
+        self.size += Size::of((op.key, op.trailer(0), op.value));
+        self.last = position;
     }
 
-    /// Ends the reservation, if there is one.
     #[inline]
-    fn release(&mut self) {
-        if let Some(mem) = self.mem.take() {
-            mem.release(self.bound);
-        }
+    fn inserter(&mut self) -> &mut Inserter<Share<Memtable>> {
+        self.inserter.as_mut().expect("the room is taken")
     }
 }
 
@@ -118,19 +98,19 @@ impl Demand {
     pub(super) fn of(ops: &Ops<'_>) -> Demand {
         let Ops::Single(op) = ops else { return Demand::of_batch(ops) };
         let mut part = Part::default();
-        part.add(op);
+        part.add(op, 0);
         Demand { parts: Parts::One(part), needs_checks: needs_check(op) }
     }
 
     #[inline(never)]
     fn of_batch(ops: &Ops<'_>) -> Demand {
         let (mut parts, mut needs_checks) = (Vec::<Part>::new(), false);
-        for op in ops.iter() {
+        for (op, position) in ops.iter().zip(0..) {
             let at = parts.binary_search_by_key(&op.keyspace, |part| part.keyspace).unwrap_or_else(|at| {
                 parts.insert(at, Part::default());
                 at
             });
-            parts[at].add(&op);
+            parts[at].add(&op, position);
             needs_checks |= needs_check(&op);
         }
         Demand { parts: Parts::Many(parts), needs_checks }
@@ -149,25 +129,18 @@ impl Demand {
         self.parts().iter().fold(KeyspaceBits::default(), |bits, part| bits.with(part.keyspace))
     }
 
-    /// Ends the reservations.
-    #[inline]
-    pub(super) fn release(&mut self) {
-        self.parts().iter_mut().for_each(Part::release);
-    }
-
-    /// Inserts the operations into the [reserved](CommitState::reserve) room, and ends the reservations.
+    /// Inserts the operations into the room that they have [taken](CommitState::take_in).
     #[inline]
     pub(super) fn insert(mut self, ops: &Ops<'_>, first_seqno: SeqNo) {
         let (parts, numbered) = (self.parts(), ops.iter().zip(first_seqno..));
-        if let (Ops::Encoded { .. }, [Part { mem: Some(mem), .. }]) = (ops, &*parts) {
-            mem.insert_batch(numbered.map(|(op, seqno)| (op.key, op.trailer(seqno), op.value)));
+        if let (Ops::Encoded { .. }, [only]) = (ops, &mut *parts) {
+            only.inserter().insert_batch(numbered.map(|(op, seqno)| (op.key, op.trailer(seqno), op.value)));
         } else {
             for (op, seqno) in numbered {
-                let part = &parts[parts.partition_point(|part| part.keyspace < op.keyspace)];
-                part.mem.as_ref().expect("the room is reserved").insert(op.key, op.trailer(seqno), op.value);
+                let at = parts.partition_point(|part| part.keyspace < op.keyspace);
+                parts[at].inserter().insert((op.key, op.trailer(seqno), op.value));
             }
         }
-        self.release();
     }
 }
 
@@ -177,11 +150,9 @@ pub(super) struct Needs {
     pub(super) logged: bool,
     /// One of them has a time to live.
     pub(super) dated: bool,
-    /// The estimated memory of the write.
-    pub(super) bytes: usize,
 }
 
-/// Why no memory could be reserved for a write.
+/// Why the memtables cannot take a write.
 pub(super) enum NotReady {
     /// The keyspace's memtable must be sealed first: either the write does not fit, or a range delete covers
     /// much of the memtable. The second field is the number of bytes that the write needs.
@@ -190,14 +161,25 @@ pub(super) enum NotReady {
 }
 
 impl ActiveMemtable {
-    /// Adds a write of `bytes` to the memtable's size, before the insert. `segment` is the log segment that
-    /// holds the write's record, or `None` if the write is not logged.
+    pub(super) fn new(keyspace: Arc<KeyspaceState>, mem: Arc<Memtable>) -> ActiveMemtable {
+        ActiveMemtable {
+            keyspace,
+            mem,
+            shares: LazyStripes::default(),
+            first_segment: None,
+            last_unlogged: None,
+        }
+    }
+
+    /// Gives its room to the part of a write. `segment` is the log segment that holds the write's record, or
+    /// `None` if the write is not logged.
     #[inline]
-    fn count(&mut self, bytes: usize, segment: Option<u64>) {
+    fn take_in(&mut self, part: &mut Part, first_seqno: SeqNo, segment: Option<u64>) {
         if self.first_segment.is_none() {
             self.first_segment = segment;
         }
-        self.bytes += bytes;
+        let share = self.shares.mine(|| Share::new(self.mem.clone())).clone();
+        part.inserter = Some(Inserter::new(share, part.size, first_seqno + part.last));
     }
 }
 
@@ -206,7 +188,7 @@ impl CommitState {
     pub(super) fn new(next_seqno: SeqNo, segment: u64, is_encrypted: bool) -> CommitState {
         CommitState {
             next_seqno,
-            log: LogBuffer::new(segment, next_seqno, is_encrypted),
+            log: LogBuffer::new(segment, is_encrypted),
             active: BTreeMap::new(),
             active_bytes: 0,
             recent: None,
@@ -217,22 +199,22 @@ impl CommitState {
         }
     }
 
-    /// Reserves memory in the memtables that the operations go to. Also returns what else they need.
+    /// Checks that the memtables can take the operations. Returns what else they need.
     #[inline]
-    pub(super) fn reserve(
-        &mut self,
+    pub(super) fn check(
+        &self,
         ops: &Ops<'_>,
         demand: &mut Demand,
         options: WriteOptions,
     ) -> Result<Needs, NotReady> {
         if demand.needs_checks {
-            self.check(ops)?;
+            self.check_operations(ops)?;
         }
-        self.reserve_parts(demand.parts(), options).inspect_err(|_| demand.release())
+        self.check_parts(demand.parts(), options)
     }
 
-    /// Assigns the sequence numbers of a write that can no longer fail, and counts it. `reads` are those of
-    /// its transaction.
+    /// Assigns the sequence numbers of a write that can no longer fail, and gives it its room. `reads` are
+    /// those of its transaction.
     #[inline(always)]
     pub(super) fn take_in(
         &mut self,
@@ -248,10 +230,10 @@ impl CommitState {
         // crash. The memtables of its unlogged keyspaces then depend on the log segment too.
         for part in demand.parts() {
             if let Some(active) = self.active.get_mut(&part.keyspace) {
-                active.count(part.bytes, needs.logged.then_some(self.log.segment));
+                active.take_in(part, after + 1, needs.logged.then_some(self.log.segment));
+                self.active_bytes += part.size.bytes;
             }
         }
-        self.active_bytes += needs.bytes;
         if let Some(reads) = reads {
             self.expiry_conflicts.add(reads);
         }
@@ -269,17 +251,14 @@ impl CommitState {
     }
 
     #[inline]
-    fn reserve_parts(&mut self, parts: &mut [Part], options: WriteOptions) -> Result<Needs, NotReady> {
-        let (mut needs, mut full) = (Needs { logged: false, dated: false, bytes: 0 }, None);
+    fn check_parts(&self, parts: &[Part], options: WriteOptions) -> Result<Needs, NotReady> {
+        let (mut needs, mut full) = (Needs { logged: false, dated: false }, None);
         for part in parts {
             let active = self.active_in(part.keyspace)?;
             needs.logged |= active.keyspace.options.log && !options.unlogged;
             needs.dated |= active.keyspace.ttl_buckets.has_ttl();
-            needs.bytes += part.bytes;
-            if active.mem.try_reserve(part.bound) {
-                part.mem = Some(active.mem.clone());
-            } else {
-                full = full.or(Some((part.keyspace, part.bound)));
+            if !active.mem.has_room_for(part.size) {
+                full = full.or(Some((part.keyspace, part.size.bytes)));
             }
         }
         if !needs.logged && options.durability == Durability::Synced {
@@ -288,14 +267,14 @@ impl CommitState {
             return Err(NotReady::Refused(Error::invalid("durability", what)));
         }
         match full {
-            Some((keyspace, bound)) => Err(NotReady::Full(keyspace, bound)),
+            Some((keyspace, bytes)) => Err(NotReady::Full(keyspace, bytes)),
             None => Ok(needs),
         }
     }
 
     /// Checks the range deletes, and tells the keyspaces of the expiries.
     #[inline(never)]
-    fn check(&mut self, ops: &Ops<'_>) -> Result<(), NotReady> {
+    fn check_operations(&self, ops: &Ops<'_>) -> Result<(), NotReady> {
         for op in ops.iter().filter(needs_check) {
             if op.range_end().is_some() {
                 self.check_range_delete(&op)?;
@@ -309,8 +288,8 @@ impl CommitState {
     }
 
     #[inline]
-    fn active_in(&mut self, keyspace: KeyspaceId) -> Result<&mut ActiveMemtable, NotReady> {
-        self.active.get_mut(&keyspace).ok_or_else(|| {
+    fn active_in(&self, keyspace: KeyspaceId) -> Result<&ActiveMemtable, NotReady> {
+        self.active.get(&keyspace).ok_or_else(|| {
             let name = format!("number {keyspace}, which was dropped");
             NotReady::Refused(Error::NoSuchKeyspace { name })
         })
@@ -333,7 +312,7 @@ impl CommitState {
         if active.mem.entries() > COVERED_ENTRIES
             && active.mem.entries_between(op.key, op.value) > COVERED_ENTRIES
         {
-            return Err(NotReady::Full(op.keyspace, entry_bound(op.key.len(), op.value.len())));
+            return Err(NotReady::Full(op.keyspace, Size::of((op.key, op.trailer(0), op.value)).bytes));
         }
         Ok(())
     }

@@ -1,10 +1,9 @@
 //! [`Committer`]: the write path. [`Committer::write`] runs every put, delete and batch from start to end.
 //!
-//! 1. *Wait* while flushes or compactions are behind: see [`Backpressure`]. Then [pack](super::log::packing)
-//!    long values.
-//! 2. *Append* under the commit lock: check the reads of a [transaction](super::validation), reserve memory
-//!    in the memtables, and [enter the log](super::write_through). Up to here, the write can fail without a
-//!    trace. Then assign sequence numbers, and tell the [watches](crate::watches).
+//! 1. *Wait* while flushes or compactions are behind: see [`Backpressure`].
+//! 2. *Append* under the commit lock: check the reads of a [transaction](super::validation), and that the
+//!    memtables have room, and [enter the log](super::write_through). Up to here, the write can fail without
+//!    a trace. Then assign sequence numbers, take the room, and tell the [watches](crate::watches).
 //! 3. *Insert* into the memtables, and write the record [in place](super::in_place), in parallel with other
 //!    writers and without a lock.
 //! 4. *Publish*: readers see the write once it and all earlier writes are inserted. So nobody sees half of a
@@ -19,7 +18,7 @@ use super::backpressure::{Backpressure, Step};
 use super::commit_state::{ActiveMemtable, CommitState, Demand, Needs, NotReady};
 use super::hidden::HiddenWrites;
 use super::limits::WriteLimits;
-use super::log::{Log, PackedOps, Place, SyncRequests};
+use super::log::{Log, Place, SyncRequests};
 use super::options::WriteOptions;
 use super::publish_queue::{PublishQueue, Ticket};
 use crate::batch::{MAX_TIME_HEADER_LEN, Ops};
@@ -86,8 +85,6 @@ pub(super) struct Request<'a> {
     reads: Option<&'a mut ReadSet>,
     options: WriteOptions,
     pub(super) until: Until,
-    /// It stands for the operations in the log.
-    pub(super) packed: Option<&'a PackedOps>,
     /// Whether an attempt has closed a segment that was too full for the record.
     pub(super) has_rotated: bool,
 }
@@ -157,10 +154,7 @@ impl Committer {
         self.store.health.check_writable()?;
         self.backpressure.wait(keyspace, ops, options.no_stall, step)?;
         Committer::check_size(ops, self.limits.batch_bytes)?;
-        // A range delete with an open end gets its end under the commit lock, so its bytes are not known yet.
-        let may_pack = !options.unlogged && !matches!(ops, Ops::Encoded { has_open_end: true, .. });
-        let packed = if may_pack { self.log.packing.pack(ops) } else { None };
-        let mut request = Request { reads, options, until, packed: packed.as_deref(), has_rotated: false };
+        let mut request = Request { reads, options, until, has_rotated: false };
         let committed = loop {
             if let Some(committed) = self.try_commit(ops, &mut request)? {
                 break committed;
@@ -240,7 +234,7 @@ impl Committer {
         Ok(state)
     }
 
-    /// Reserves memory in the memtables, appends the record to the log, and assigns sequence numbers. Returns
+    /// Appends the record to the log, assigns sequence numbers, and takes room in the memtables. Returns
     /// `None` if the write must begin again.
     #[inline(always)]
     fn append(
@@ -250,7 +244,7 @@ impl Committer {
         demand: &mut Demand,
         request: &mut Request<'_>,
     ) -> Result<Option<Appended>> {
-        let needs = self.reserve(&mut state, ops, demand, request.options)?;
+        let needs = self.ready_memtables(&mut state, ops, demand, request.options)?;
         let first_seqno = state.next_seqno;
         let millis = if needs.dated { Some(self.date(&state, ops, first_seqno)) } else { None };
         let mut logged = Logged::default();
@@ -258,7 +252,6 @@ impl Committer {
             logged = match self.log_commit(&mut state.log, ops, (first_seqno, millis), request) {
                 Ok(logged) => logged,
                 Err(why) => {
-                    demand.release();
                     drop(state);
                     return self.handle_not_logged(why).map(|()| None);
                 }
@@ -288,8 +281,7 @@ impl Committer {
         if state.active_bytes >= self.limits.memtable_bytes {
             self.seal_largest(&mut state);
         }
-        self.backpressure.set_active_bytes(state.active_bytes);
-        self.backpressure.add_taken_bytes(needs.bytes);
+        self.backpressure.note_growth(state.active_bytes);
         drop(state);
         if wants_segment {
             self.log.wants_next.store(true, Ordering::Relaxed);
@@ -301,9 +293,9 @@ impl Committer {
         Ok(Some(Appended { ticket, lsn, logged, watches }))
     }
 
-    /// Reserves memory in the memtables. First replaces those that cannot take the write.
+    /// Replaces the memtables that cannot take the write.
     #[inline(always)]
-    fn reserve(
+    fn ready_memtables(
         &self,
         state: &mut CommitState,
         ops: &Ops<'_>,
@@ -311,10 +303,10 @@ impl Committer {
         options: WriteOptions,
     ) -> Result<Needs> {
         loop {
-            match state.reserve(ops, demand, options) {
+            match state.check(ops, demand, options) {
                 Ok(needs) => return Ok(needs),
                 Err(NotReady::Refused(error)) => return Err(error),
-                Err(NotReady::Full(id, bound)) => self.make_room(state, id, bound)?,
+                Err(NotReady::Full(id, bytes)) => self.make_room(state, id, bytes)?,
             }
         }
     }
@@ -422,15 +414,12 @@ impl Committer {
 
     /// Registers a keyspace for writing. Writes go to the memtable that the keyspace's readers already see.
     pub(crate) fn add_keyspace(&self, keyspace: Arc<KeyspaceState>, first_segment: Option<u64>) {
-        let mem = keyspace.memtable();
-        let bytes = mem.bytes_used();
+        let (id, mem) = (keyspace.id, keyspace.memtable());
         let mut state = self.state.lock();
-        let id = keyspace.id;
-        let bytes_of_others = state.active_bytes;
-        state.active_bytes += bytes;
+        state.active_bytes += mem.size();
         self.backpressure.set_active_bytes(state.active_bytes);
-        let active =
-            ActiveMemtable { keyspace, mem, first_segment, last_unlogged: None, bytes, bytes_of_others };
+        let mut active = ActiveMemtable::new(keyspace, mem);
+        active.first_segment = first_segment;
         state.active.insert(id, active);
     }
 
@@ -439,9 +428,16 @@ impl Committer {
         let mut state = self.state.lock();
         state.expiry_conflicts.forget(id);
         if let Some(active) = state.active.remove(&id) {
-            state.active_bytes = state.active_bytes.saturating_sub(active.bytes);
-            self.backpressure.set_active_bytes(state.active_bytes);
+            self.remove_active_bytes(&mut state, active.mem.size());
         }
+    }
+
+    /// Takes note that a memtable of this size is no longer active.
+    pub(super) fn remove_active_bytes(&self, state: &mut CommitState, bytes: usize) {
+        // Its last writes count as taken.
+        self.backpressure.set_active_bytes(state.active_bytes);
+        state.active_bytes = state.active_bytes.saturating_sub(bytes);
+        self.backpressure.set_active_bytes(state.active_bytes);
     }
 
     /// Blocks new writes until the guard is dropped. Returns once all writes in progress are visible.

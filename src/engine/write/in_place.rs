@@ -6,7 +6,7 @@
 //! operating system has it and all records before it. A kill may leave a hole, but only unacknowledged
 //! records follow that.
 //!
-//! A record that is long, packed or does not fit goes [through the buffer](super::write_through), and ends
+//! A record that is long or does not fit goes [through the buffer](super::write_through), and ends
 //! the lease. If the buffer is short, the next lease begins at once, and puts the buffer in place.
 //!
 //! One rule keeps the two ways apart: whoever uses the segment's file or its length first ends the lease.

@@ -67,11 +67,6 @@ impl Committer {
         std_lock(&self.log.closed).insert(before, len);
         self.log.open_files.add(&closed);
         self.log.current.store(number, Ordering::Relaxed);
-        if let Some(offered) =
-            self.state.lock().log.value_segments.iter_mut().find(|one| one.number == before)
-        {
-            offered.file = Some(closed.clone());
-        }
         let overdue = {
             let mut untrimmed = std_lock(&self.log.untrimmed);
             untrimmed.push(closed.clone());
@@ -254,10 +249,8 @@ impl Committer {
             let is_old = |segment: &mut Arc<Segment>| segment.number() < oldest;
             let unsynced: Vec<_> = writer.lock().unsynced.extract_if(.., is_old).collect();
             let untrimmed: Vec<_> = std_lock(&self.log.untrimmed).extract_if(.., is_old).collect();
-            let offered: Vec<_> =
-                self.state.lock().log.value_segments.extract_if(.., |one| one.number < oldest).collect();
             // These files are closed and unmapped here, after the locks were released.
-            drop((unsynced, untrimmed, offered));
+            drop((unsynced, untrimmed));
         }
         let mut closed = std_lock(&self.log.closed);
         let needed = closed.split_off(&oldest);

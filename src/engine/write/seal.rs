@@ -9,12 +9,9 @@ use super::committer::Committer;
 use crate::error::{Error, Result};
 use crate::keyspaces::Sealed;
 use crate::manifest::KeyspaceId;
-use crate::memtable::Memtable;
-use crate::options::Compression;
+use crate::memtable::{MAX_CAPACITY, Memtable};
 use crate::sorted::FlatMap;
 use crate::sync::std_lock;
-use crate::value_tables::value_compression;
-use crate::wal::ValueSegment;
 use std::sync::Arc;
 
 /// A log segment with fewer bytes than this is not closed early. Removing it would free too little space to
@@ -22,19 +19,17 @@ use std::sync::Arc;
 const WORTH_REMOVING: u64 = 1 << 20;
 const WORTH_IF_SCARCE: u64 = 4 << 10;
 
-/// Seals close the segments of packed commits, so the last one is seldom long. It is closed early at this
-/// fraction of that length.
-const SHORTER_IF_PACKED: u64 = 8;
-
 impl Committer {
     /// Seals the largest memtable. Also goes on in the next segment if that is prepared, so that the flush
     /// can remove the memtable's log.
     pub(super) fn seal_largest(&self, state: &mut CommitState) {
-        let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.bytes) else { return };
+        let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.mem.size()) else {
+            return;
+        };
         largest.keyspace.activity.note_seal(true);
         let capacity = self.limits.memtable_capacity(0);
         // A reused arena takes its memory however little is written to it, so only one may be active.
-        let may_reuse = self.is_worth_an_arena(largest.bytes)
+        let may_reuse = self.is_worth_an_arena(largest.mem.size())
             && !state.active.iter().any(|(&other, active)| other != id && active.mem.is_reused);
         let reused = if may_reuse { self.spare.take(capacity) } else { None };
         if state.log.next.is_some() && self.log.prepared_segment().is_some() {
@@ -60,8 +55,12 @@ impl Committer {
     /// Replaces a keyspace's active memtable by a new one with space for a write of `room` bytes.
     ///
     /// # Errors
-    /// A shortage, if the system refuses the new memtable. Nothing has changed then.
+    /// A shortage, if the system refuses the new memtable. `BatchTooLarge` if no memtable can be so large.
+    /// Nothing has changed then.
     pub(super) fn make_room(&self, state: &mut CommitState, id: KeyspaceId, room: usize) -> Result<()> {
+        if room > MAX_CAPACITY {
+            return Err(Error::BatchTooLarge { len: room, max: MAX_CAPACITY });
+        }
         let fresh = Memtable::try_new(self.limits.memtable_capacity(room))
             .map_err(|error| Error::io(&self.store.dir, "make a memtable for", error))?;
         self.replace_memtable(state, id, fresh);
@@ -73,75 +72,21 @@ impl Committer {
     }
 
     fn replace_memtable(&self, state: &mut CommitState, id: KeyspaceId, fresh: Memtable) {
-        self.plan_packing(state, id);
-        let (seqno, lsn) = (state.next_seqno - 1, state.log.appended);
         let Some(active) = state.active.get_mut(&id) else { return };
         let fresh = Arc::new(fresh);
-        let mem = std::mem::replace(&mut active.mem, fresh.clone());
-        let sealed = Sealed {
-            mem,
-            seqno,
-            lsn,
-            first_segment: active.first_segment.take(),
-            last_unlogged: active.last_unlogged.take(),
-            bytes: active.bytes,
-        };
-        state.active_bytes = state.active_bytes.saturating_sub(active.bytes);
-        (active.bytes, active.bytes_of_others) = (0, state.active_bytes);
-        self.backpressure.add_sealed_bytes(sealed.bytes);
-        self.backpressure.set_active_bytes(state.active_bytes);
-        active.keyspace.seal(sealed, fresh);
+        let ActiveMemtable { keyspace, mem, first_segment, last_unlogged, .. } =
+            std::mem::replace(active, ActiveMemtable::new(active.keyspace.clone(), fresh.clone()));
+        self.backpressure.add_sealed_bytes(mem.size());
+        self.remove_active_bytes(state, mem.size());
+        let (seqno, lsn, at) = (state.next_seqno - 1, state.log.appended, self.store.env.monotonic());
+        keyspace.seal(Sealed { mem, seqno, lsn, at, first_segment, last_unlogged }, fresh);
         self.workers.wake();
-    }
-
-    /// Decides by a memtable that is about to be sealed whether the next one's values are
-    /// [packed](super::log::packing). If so, closes the segment, so that none has records of both.
-    fn plan_packing(&self, state: &mut CommitState, id: KeyspaceId) {
-        let least = WORTH_REMOVING.min(self.limits.memtable_bytes as u64 / 2);
-        let long_bytes = self.log.packing.take_long_bytes();
-        let Some(active) = state.active.get(&id).filter(|active| active.bytes as u64 >= least) else {
-            return;
-        };
-        let options = active.keyspace.options();
-        let compression = value_compression(&options);
-        let is_alone = state.active_bytes.checked_sub(active.bytes) == Some(active.bytes_of_others);
-        let is_long = ValueSegment::is_dense(long_bytes, active.bytes as u64);
-        // Writers should not wait for Zstandard. Other systems cannot remove one name of a mapped file.
-        // Records are encrypted in another way than tables.
-        let is_possible = options.keeps_values_apart()
-            && !matches!(compression, Compression::Zstd(_))
-            && cfg!(unix)
-            && !self.store.keys().is_encrypted();
-        let packs = is_possible
-            && is_alone
-            && is_long
-            && active.first_segment.is_some()
-            && self.limits.segment_bytes >= least;
-        state.log.has_packed |= packs;
-        if packs && state.log.holds_records() {
-            state.log.rotate(|| self.store.versions.new_file_number());
-        }
-        self.log.packing.choose(packs.then_some((id, compression)));
-    }
-
-    /// Takes the segments that a flush of these memtables may adopt. Each is offered once, so it gets at most
-    /// one index.
-    pub(crate) fn take_value_segments(&self, sealed: &[Sealed]) -> Result<Vec<ValueSegment>> {
-        let first = sealed.iter().find_map(|sealed| sealed.first_segment);
-        let (Some(first), Some(last)) = (first, sealed.last()) else { return Ok(Vec::new()) };
-        if self.state.lock().log.value_segments.is_empty() {
-            return Ok(Vec::new());
-        }
-        // After this, the next segment says where the records of each end.
-        self.write_to_os(last.lsn)?;
-        let is_theirs = |one: &mut ValueSegment| one.number >= first && one.seqnos.end <= last.seqno + 1;
-        Ok(self.state.lock().log.value_segments.extract_if(.., is_theirs).collect())
     }
 
     /// Seals the memtable of a keyspace, unless it is empty.
     pub(crate) fn seal(&self, id: KeyspaceId) {
         let mut state = self.state.lock();
-        if state.active.get(&id).is_some_and(|active| active.bytes > 0) {
+        if state.active.get(&id).is_some_and(|active| !active.mem.is_empty()) {
             self.seal_locked(&mut state, id);
         }
     }
@@ -191,9 +136,8 @@ impl Committer {
     /// until it is full.
     pub(crate) fn leave_idle_segment(&self, is_space_scarce: bool) -> Result<()> {
         let worth = if is_space_scarce { WORTH_IF_SCARCE } else { WORTH_REMOVING };
-        let usual = worth.min(self.limits.segment_bytes / 4);
+        let least = worth.min(self.limits.segment_bytes / 4);
         let is_idle = |state: &CommitState| {
-            let least = if state.log.has_packed { usual / SHORTER_IF_PACKED } else { usual };
             state.log.offset > least && state.active.values().all(|active| active.first_segment.is_none())
         };
         // Usually the segment is not idle, so check once without taking the log writer's lock.

@@ -2,6 +2,9 @@
 //!
 //! The first commit after a timed sync plans the next one. So an idle store has no timer, and does no I/O.
 //!
+//! A flush makes all logged writes before its seal durable, so it puts the sync off. If memtables are filled
+//! and flushed within that time, their log is removed before it reaches the device.
+//!
 //! If the log has not grown during the sync, a closing record follows. It says that all before it was synced.
 //! Without it, recovery would take damage in the last records for a torn end.
 
@@ -20,9 +23,19 @@ impl Committer {
     /// Sets the time of the next sync. The caller must hold no lock.
     #[cold]
     pub(super) fn plan_sync(&self) {
-        let delay = if self.workers.are_shared { DELAY_IN_POOL } else { DELAY };
-        lock(&self.requests.state).sync_at = Some(self.store.env.monotonic() + delay);
+        lock(&self.requests.state).sync_at = Some(self.store.env.monotonic() + self.sync_delay());
         self.requests.changed.notify_one();
+    }
+
+    /// Takes note that all logged writes up to the time `durable_at` are durable.
+    pub(crate) fn put_off_sync(&self, durable_at: Duration) {
+        if let Some(sync_at) = &mut lock(&self.requests.state).sync_at {
+            *sync_at = (*sync_at).max(durable_at + self.sync_delay());
+        }
+    }
+
+    fn sync_delay(&self) -> Duration {
+        if self.workers.are_shared { DELAY_IN_POOL } else { DELAY }
     }
 
     /// The time until the planned sync, if there is one.

@@ -40,24 +40,21 @@ impl Committer {
         (first_seqno, millis): (SeqNo, Option<u64>),
         request: &mut Request<'_>,
     ) -> Result<Logged, NotLogged<'_>> {
-        let (packed, until) = (request.packed, request.until);
-        let len = packed.map_or(ops.byte_len(), |packed| packed.len())
-            + usize::from(millis.is_some()) * MAX_TIME_HEADER_LEN;
+        let len = ops.byte_len() + usize::from(millis.is_some()) * MAX_TIME_HEADER_LEN;
         // Others may get into the new segment first. A long record must not leave one after the other.
         if buffer.is_full(if request.has_rotated { 0 } else { len }, self.limits.segment_bytes) {
             buffer.rotate(|| self.store.versions.new_file_number());
             request.has_rotated = true;
         }
-        let mut logged = Logged { start: buffer.offset, ..Logged::default() };
-        if packed.is_none() {
-            logged.place = buffer.take_place((first_seqno, millis), ops);
-        }
+        let start = buffer.offset;
+        let mut logged =
+            Logged { start, place: buffer.take_place((first_seqno, millis), ops), to_prepare: None };
         if logged.place.is_none() {
             buffer.try_reserve(len).map_err(|error| {
                 NotLogged::Refused(Error::io(&self.store.dir, "buffer a write to", error))
             })?;
-            let append = |buffer: &mut LogBuffer| buffer.append((first_seqno, millis), ops, packed);
-            if until == Until::Visible {
+            let append = |buffer: &mut LogBuffer| buffer.append((first_seqno, millis), ops);
+            if request.until == Until::Visible {
                 append(buffer);
             } else {
                 logged.to_prepare = self.write_through(buffer, append)?;

@@ -1,6 +1,7 @@
 //! What is durable by default, and when.
 
 use esker::env::Background;
+use esker::layers::random::Random;
 use esker::memory::Pool;
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Atomic, Builder, Db, Durability};
@@ -40,6 +41,46 @@ fn a_transaction_is_synced_at_once_and_other_writes_within_a_second() {
     (0..10).for_each(|_| rest(&db, &env, SECOND));
     let changes = Vec::from_iter(env.trace().into_iter().filter(|call| call.op.changes() || call.op.syncs()));
     assert!(changes.is_empty(), "an idle store does I/O: {changes:?}");
+}
+
+#[test]
+fn the_log_of_memtables_that_are_flushed_in_time_is_not_synced() {
+    let env = SimEnv::new();
+    let db = open(Db::builder().memory_budget(16 << 20), &env).unwrap();
+    env.start_trace();
+    // A memtable is full after a quarter of a second.
+    for number in 0..1000u32 {
+        db.put(number.to_be_bytes(), [7; 20_000]).unwrap();
+        rest(&db, &env, SECOND / 500);
+    }
+    let syncs = env.trace().into_iter().filter(|call| call.op.syncs());
+    let logs =
+        Vec::from_iter(syncs.map(|call| call.path).filter(|path| path.extension() == Some("wal".as_ref())));
+    // Each segment is synced when it is created.
+    assert!(logs.len() > 5 && logs.is_sorted_by(|a, b| a < b), "{logs:?}");
+}
+
+#[test]
+fn flushes_put_off_no_write_for_longer_than_a_second() {
+    const TICKS: usize = 10;
+    for seed in 0..8 {
+        let (env, mut random) = (SimEnv::new(), Random::new(seed));
+        let db = open(Db::builder().memory_budget(1 << 20), &env).unwrap();
+        let keyspaces =
+            ["default", "other"].map(|name| db.keyspace_or_create(name, Default::default()).unwrap());
+        let mut written = Vec::new();
+        for tick in 0..6 * TICKS {
+            let keyspace = &keyspaces[usize::from(random.below(2 + 4 * seed) == 0)];
+            keyspace.put(tick.to_be_bytes(), vec![7; random.below(80_000) as usize]).unwrap();
+            written.push(keyspace.name());
+            rest(&db, &env, SECOND / TICKS as u32);
+            let Some(old) = (tick + 2).checked_sub(TICKS) else { continue };
+            let left = open(Db::builder(), &env.power_loss(CrashMode::LoseAll)).unwrap();
+            let has_survived = left.keyspace(written[old]).unwrap().contains_key(old.to_be_bytes()).unwrap();
+            assert!(has_survived, "seed {seed}, write {old}");
+        }
+        assert!(db.stats().flushes > 5);
+    }
 }
 
 #[test]

@@ -19,7 +19,6 @@ use schedule::Schedule;
 
 /// A run that never reaches one of these would prove little.
 const EVENTS: &[&str] = &[
-    "adopted segments",
     "backups that were refused",
     "backups that were restored",
     "checkpoints that were refused",

@@ -106,9 +106,6 @@ impl Schedule {
 
     fn count_value_tables(&self, db: &Db) {
         count("value tables", db.stats().keyspaces.iter().map(|keyspace| keyspace.value_tables).sum());
-        let is_log = |path: &PathBuf| self.disk.read(path).is_ok_and(|bytes| bytes.starts_with(b"ESKERLOG"));
-        let files = self.disk.files(&self.disk.path(STORE));
-        count("adopted segments", files.iter().filter(|path| is_table(path) && is_log(path)).count() as u64);
     }
 
     fn reopen(&mut self, db: Db) -> Check<Option<Db>> {

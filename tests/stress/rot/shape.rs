@@ -19,7 +19,7 @@ pub(super) enum Values {
     Short,
     /// Flushes copy the long ones into value tables.
     Mixed,
-    /// Flushes adopt the log's segments as value tables.
+    /// Nearly all go to value tables.
     Long,
 }
 

@@ -1,14 +1,14 @@
-//! The fuzz target for tables of the format `segment`. Only a store writes those, so it changes a sample.
+//! The fuzz target for tables of the format `segment`. Only earlier releases write those, so it changes a
+//! sample.
 
-use super::{DIR, Entry, ask_table, pieces, typed, walk_table};
+use super::{Entry, ask_table, pieces, typed, walk_table};
 use crate::bytes::Bytes;
 use crate::tampering::correct_checksums;
-use esker::testing::{SimEnv, segment_format};
-use esker::{Db, MIN_MEMORY_BUDGET};
+use esker::testing::segment_format;
 use esker_format_block::BlockFormat;
 use esker_table::footer::{FOOTER_LEN, Footer};
 use esker_table::{BlockSource, Kind, ReadOptions, TableFormat, Trailer, WriteOptions};
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 struct Sample {
     file: Vec<u8>,
@@ -17,21 +17,7 @@ struct Sample {
 }
 
 static SAMPLE: LazyLock<Sample> = LazyLock::new(|| {
-    let env = SimEnv::new();
-    let db = Db::builder()
-        .env(Arc::new(env.clone()))
-        .memory_budget(MIN_MEMORY_BUDGET)
-        .open(DIR)
-        .expect("a new disk");
-    db.pause_compaction().expect("a new store");
-    let mut random = esker::layers::random::Random::new(1);
-    for key in 0..100 {
-        db.put([key], [random.bytes(1000), vec![key; 8000]].concat()).expect("a new store");
-        while db.step_background().expect("a new store") {}
-    }
-    let tables = env.files().into_iter().filter(|(path, _)| path.ends_with(".sst"));
-    let mut tables = tables.map(|(path, _)| env.read_file(path).expect("it was listed"));
-    let file = tables.find(|file| file.starts_with(b"ESKERLOG")).expect("a flush adopts a segment");
+    let file = include_bytes!("../../golden/adopted-v5/000009.sst").to_vec();
     let footer = Footer::decode(&file[file.len() - FOOTER_LEN..], file.len() as u64).expect("it is intact");
     let entries = entries_of(&file).expect("it is intact");
     Sample { file, footer, entries }

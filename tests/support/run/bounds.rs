@@ -219,7 +219,6 @@ impl World {
         count("compactions", stats.compactions);
         let tables = self.env.files().into_iter().filter(|(path, _)| path.ends_with(".sst"));
         for bytes in tables.filter_map(|(path, _)| self.env.read_file(path).ok()) {
-            count("adopted segments", bytes.starts_with(b"ESKERLOG").into());
             // The name of a property, which is near the end.
             let is_of_step = bytes.windows(CLIPPED.len()).rev().take(2048).any(|name| name == CLIPPED);
             count("clipping steps", is_of_step.into());

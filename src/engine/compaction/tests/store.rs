@@ -11,7 +11,7 @@ use crate::fs::simulated::SimEnv;
 use crate::manifest::{
     AddedFile, Ages, FileMeta, KeyspaceEdit, KeyspaceRecord, Version, VersionEdit, VersionSet,
 };
-use crate::memtable::{Memtable, entry_bound};
+use crate::memtable::Memtable;
 use crate::metrics::Metrics;
 use crate::options::{KeyspaceOptions, TableIo};
 use crate::read::TtlBuckets;
@@ -104,10 +104,7 @@ impl Store {
 
     fn insert(&mut self, kind: Kind, key: &[u8], value: &[u8]) {
         self.seqno += 1;
-        let bound = entry_bound(key.len(), value.len());
-        assert!(self.mem.try_reserve(bound));
         self.mem.insert(key, Trailer::new(self.seqno, kind), value);
-        self.mem.release(bound);
     }
 
     pub(super) fn put(&mut self, key: &str, value: &str) {
@@ -193,7 +190,7 @@ impl Store {
 
     pub(super) fn flush(&mut self) -> Result<usize> {
         let crate::compaction::Flushed { added, unsynced, .. } =
-            flush(&self.job(), std::slice::from_ref(&self.mem), Vec::new())?;
+            flush(&self.job(), std::slice::from_ref(&self.mem))?;
         unsynced.iter().try_for_each(UnsyncedTable::sync)?;
         let tables = added.len();
         let edit = KeyspaceEdit { id: ID, flushed_seqno: Some(self.seqno), added, ..KeyspaceEdit::default() };
@@ -226,7 +223,7 @@ impl Store {
                 return Ok(());
             }
             let crate::compaction::Flushed { added, unsynced, .. } =
-                flush(&self.job(), std::slice::from_ref(&self.mem), Vec::new())?;
+                flush(&self.job(), std::slice::from_ref(&self.mem))?;
             unsynced.iter().try_for_each(UnsyncedTable::sync)?;
             self.install(KeyspaceEdit { id: ID, added, ..KeyspaceEdit::default() })
         };

@@ -81,10 +81,7 @@ pub(super) fn memtable(window: &[Op], first: SeqNo) -> Arc<Memtable> {
             Op::DeleteRange(a, b) => (a, Kind::RangeDelete, b),
             Op::Ingest(_) => unreachable!("ingested files are no part of a memtable"),
         };
-        let bound = crate::memtable::entry_bound(key.len(), value.len());
-        assert!(memtable.try_reserve(bound));
         memtable.insert(key, Trailer::new(seqno, kind), value);
-        memtable.release(bound);
     }
     memtable
 }

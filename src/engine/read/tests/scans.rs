@@ -164,11 +164,8 @@ fn reading_goes_on_while_the_memtable_grows() {
         cursor.seek_first().unwrap();
         let mut at = 0i64;
         for n in 0..300u64 {
-            let bound = crate::memtable::entry_bound(3, 3);
-            assert!(mem.try_reserve(bound));
             let new = format!("{:03}", random.below(1000));
             mem.insert(new.as_bytes(), Trailer::new(1000 + seed * 1000 + n, Kind::Put), b"new");
-            mem.release(bound);
             let up = if at <= 0 {
                 true
             } else if at >= 199 {

@@ -1,13 +1,10 @@
-//! The end of an adopted segment: [`SegmentIndex`] writes it, and [`Index`] reads it.
+//! [`Index`]: the end of an adopted segment, which says where its values are.
 
-use crate::entry::Entry;
-use crate::wal::LoggedValue;
 use esker_format_block::BlockFormat;
 use esker_table::codec::varint::Reader;
-use esker_table::footer::{BODY_LEN, FOOTER_LEN, Features, Footer};
+use esker_table::footer::{FOOTER_LEN, Features, Footer};
 use esker_table::{
-    BlockCache, BlockSource, ByteSource, FormatId, Properties, Result, Slice, TableError, TableFormat,
-    TableReader, Trailer, WriteOptions,
+    BlockCache, BlockSource, ByteSource, FormatId, Result, Slice, TableError, TableFormat, TableReader,
 };
 use std::io;
 use std::sync::Arc;
@@ -19,60 +16,14 @@ const VERSION: u32 = 1;
 pub(super) struct Handle {
     pub(super) offset: u64,
     pub(super) len: u32,
-    /// The position of its entry in the index.
-    pub(super) ordinal: u32,
 }
 
 impl Handle {
-    fn encode(self) -> Vec<u8> {
-        [&self.offset.to_le_bytes()[..], &self.len.to_le_bytes(), &self.ordinal.to_le_bytes()].concat()
-    }
-
     fn decode(bytes: &[u8]) -> Option<Handle> {
         let mut reader = Reader::new(bytes);
-        let handle = Handle { offset: reader.u64()?, len: reader.u32()?, ordinal: reader.u32()? };
+        let handle = Handle { offset: reader.u64()?, len: reader.u32()? };
+        let _position = reader.u32()?;
         reader.is_empty().then_some(handle)
-    }
-}
-
-/// The values of a segment that a flush points to, in the order of a table.
-#[derive(Default)]
-pub(crate) struct SegmentIndex(Vec<(Vec<u8>, LoggedValue)>);
-
-impl SegmentIndex {
-    pub(crate) fn add(&mut self, key: &[u8], value: LoggedValue) {
-        self.0.push((key.to_vec(), value));
-    }
-
-    pub(crate) fn entries(&self) -> u64 {
-        self.0.len() as u64
-    }
-
-    pub(crate) fn value_bytes(&self) -> u64 {
-        self.0.iter().map(|(_, value)| u64::from(value.len)).sum()
-    }
-
-    /// The bytes with which the segment must end, and the properties of the table that it then is.
-    pub(crate) fn encode(
-        &self,
-        segment: u64,
-        collected: Vec<(String, Vec<u8>)>,
-    ) -> Result<(Vec<u8>, Properties)> {
-        let (mut bytes, options) = (Vec::new(), WriteOptions::default().with_filter_bits(0));
-        let mut writer = BlockFormat::new().writer(Box::new(&mut bytes), &options)?;
-        for ((key, value), ordinal) in self.0.iter().zip(0..) {
-            let handle = Handle { offset: value.offset, len: value.len, ordinal }.encode();
-            let (kind, stored) = Entry::lasting(&handle).encode();
-            writer.add(key, Trailer::new(value.seqno, kind), &stored)?;
-        }
-        let summary = writer.finish(collected)?;
-        let mut body = [0; BODY_LEN];
-        body[..16].copy_from_slice([summary.file_size, segment].map(u64::to_le_bytes).as_flattened());
-        bytes.extend(
-            Footer { format: FormatId::SEGMENT, version: VERSION, features: Features::default(), body }
-                .encode(),
-        );
-        Ok((bytes, summary.properties))
     }
 }
 

@@ -1,4 +1,5 @@
-//! [`SegmentFormat`]: the format of a value table that was a segment of the log.
+//! [`SegmentFormat`]: the format of a value table that was a segment of the log. Only releases up to 0.1.4
+//! write it.
 //!
 //! ```text
 //!   ┌────────┬──────────────────────────────────────┬──────────────────────────┐
@@ -14,8 +15,6 @@ mod index;
 mod reader;
 mod salvage;
 mod values;
-
-pub(crate) use index::SegmentIndex;
 
 use esker_table::{
     BlockSource, Capabilities, EachEntry, FormatId, Result, TableError, TableFormat, TableReader,
@@ -46,7 +45,7 @@ impl TableFormat for SegmentFormat {
         _: Box<dyn Write + Send + 'a>,
         _: &WriteOptions,
     ) -> Result<Box<dyn TableWriter + 'a>> {
-        Err(TableError::unsupported("only the log writes tables of the format `segment`"))
+        Err(TableError::unsupported("tables of the format `segment` can only be read"))
     }
 
     fn open(&self, source: BlockSource) -> Result<Arc<dyn TableReader>> {

@@ -2,11 +2,10 @@
 
 use super::lease::{Lease, Place, fill_encoded};
 use super::log_index::{LogIndex, SPACING};
-use super::packing::PackedOps;
 use crate::batch::{Ops, PayloadHeader};
 use crate::fs::LONG_RECORD;
 use crate::record::{Framing, HEADER_LEN, Link, MAX_RECORD_HEADER_LEN};
-use crate::wal::{LogPlace, LoggedValue, Lsn, ValueSegment};
+use crate::wal::{LogPlace, Lsn};
 use esker_table::SeqNo;
 use std::collections::VecDeque;
 use std::io;
@@ -22,21 +21,12 @@ const KEEP_BUSY_BUFFER: usize = 4 << 20;
 /// More bytes than a record has besides the operations of its commit.
 const RECORD_OVERHEAD: usize = 256;
 
-/// The most segments that wait for a flush to adopt them. Their files stay open.
-const MAX_VALUE_SEGMENTS: usize = 64;
-
 /// Empties a buffer whose records are written.
 pub(crate) fn clear_for_reuse(records: &mut Vec<u8>) {
     if records.capacity() > (2 * records.len()).clamp(KEEP_BUFFER, KEEP_BUSY_BUFFER) {
         *records = Vec::with_capacity(FIRST_BUFFER);
     }
     records.clear();
-}
-
-/// An end of the log, to which it can be [taken back](LogBuffer::take_back).
-pub(crate) struct EndMark {
-    offset: u64,
-    values: usize,
 }
 
 /// Where the records that were written in place end.
@@ -79,19 +69,11 @@ pub(crate) struct LogBuffer {
     /// The number of the next segment, if it is prepared or being prepared. Once this is set, only that
     /// segment may follow the current one.
     pub(crate) next: Option<u64>,
-    /// Whether commits have been [packed](super::packing) since the store was opened.
-    pub(crate) has_packed: bool,
-    /// No record of this segment has a lower sequence number.
-    since: SeqNo,
-    /// The packed values of this segment.
-    values: Vec<LoggedValue>,
-    /// The closed segments that a flush may adopt, ascending.
-    pub(crate) value_segments: Vec<ValueSegment>,
     pub(crate) index: LogIndex,
 }
 
 impl LogBuffer {
-    pub(crate) fn new(segment: u64, next_seqno: SeqNo, is_encrypted: bool) -> LogBuffer {
+    pub(crate) fn new(segment: u64, is_encrypted: bool) -> LogBuffer {
         LogBuffer {
             segment,
             framing: Framing::of(segment, is_encrypted),
@@ -104,10 +86,6 @@ impl LogBuffer {
             appended: 0,
             closed: VecDeque::new(),
             next: None,
-            has_packed: false,
-            since: next_seqno,
-            values: Vec::new(),
-            value_segments: Vec::new(),
             logged: 0,
             last_placed: 0,
             index: LogIndex::new(),
@@ -145,7 +123,6 @@ impl LogBuffer {
         debug_assert!(link.end <= u64::from(u32::MAX), "a segment is longer than its link can say");
         let records = std::mem::replace(&mut self.records, Vec::with_capacity(FIRST_BUFFER));
         self.closed.push_back((self.segment, records));
-        self.offer_values();
         self.segment = self.next.take().unwrap_or_else(number);
         self.framing = Framing::of(self.segment, self.framing.is_encrypted);
         self.framing.append_link(&mut self.records, link);
@@ -154,37 +131,17 @@ impl LogBuffer {
         self.offset = self.begin;
     }
 
-    /// Offers the segment to the next flush, if it is mostly long values. Called when it is closed.
-    fn offer_values(&mut self) {
-        let (values, seqnos) =
-            (std::mem::take(&mut self.values), self.since..self.since.max(self.logged + 1));
-        self.since = seqnos.end;
-        let bytes = values.iter().map(|value| u64::from(value.len)).sum();
-        if ValueSegment::is_dense(bytes, self.offset) && self.value_segments.len() < MAX_VALUE_SEGMENTS {
-            self.value_segments.push(ValueSegment { number: self.segment, seqnos, values, file: None });
-        }
-    }
-
     /// Makes room for a payload of `len` bytes, so that appending it does not allocate.
     #[inline]
     pub(crate) fn try_reserve(&mut self, len: usize) -> io::Result<()> {
         Ok(self.records.try_reserve(len + RECORD_OVERHEAD)?)
     }
 
-    /// Appends one commit as one record. `millis` is its time, if it carries one. `packed` stands for `ops`,
-    /// if it is given.
+    /// Appends one commit as one record. `millis` is its time, if it carries one.
     #[inline(always)]
-    pub(crate) fn append(
-        &mut self,
-        (first_seqno, millis): (SeqNo, Option<u64>),
-        ops: &Ops<'_>,
-        packed: Option<&PackedOps>,
-    ) {
+    pub(crate) fn append(&mut self, (first_seqno, millis): (SeqNo, Option<u64>), ops: &Ops<'_>) {
         let mut header = PayloadHeader::dated(millis, first_seqno, ops.count());
-        match packed {
-            Some(packed) => self.append_packed(header.bytes(), first_seqno, packed),
-            None => drop(header.with_ops(ops, |parts| self.append_payload(parts))),
-        }
+        header.with_ops(ops, |parts| self.append_payload(parts));
     }
 
     /// Moves the end of the log past a commit, if its record can be written in place. The caller must fill
@@ -217,21 +174,20 @@ impl LogBuffer {
         }
     }
 
-    /// Marks the end of the log before a record that may have to be taken back.
-    pub(crate) fn mark_end(&mut self) -> EndMark {
+    /// Returns the offset of the next record, which may have to be [taken back](Self::take_back).
+    pub(crate) fn mark_end(&mut self) -> u64 {
         // That closes an encrypted segment, and a link can only describe a segment that has a record.
         if self.framing.is_encrypted && self.offset == HEADER_LEN as u64 {
             self.append_payload(&[]);
         }
-        EndMark { offset: self.offset, values: self.values.len() }
+        self.offset
     }
 
     /// Removes what was appended after `mark`, and could not be written.
     #[cold]
-    pub(crate) fn take_back(&mut self, mark: EndMark, number: impl FnOnce() -> u64) {
-        let len = self.offset - mark.offset;
+    pub(crate) fn take_back(&mut self, mark: u64, number: impl FnOnce() -> u64) {
+        let len = self.offset - mark;
         self.records.truncate(self.records.len() - len as usize);
-        self.values.truncate(mark.values);
         self.offset -= len;
         self.appended -= len;
         // The offset is a record's nonce, so no other record may be encrypted there.
@@ -256,22 +212,6 @@ impl LogBuffer {
         self.records.clear();
         self.lease = Some(lease.clone());
         Some(len)
-    }
-
-    #[inline(never)]
-    fn append_packed(&mut self, header: &[u8], first_seqno: SeqNo, packed: &PackedOps) {
-        let blocks = packed.payload.append_with(header, |parts| {
-            self.append_payload(parts);
-            self.offset
-        });
-        for ((offset, len), position) in blocks.into_iter().zip(&packed.positions) {
-            self.values.push(LoggedValue {
-                seqno: first_seqno + position,
-                offset,
-                len,
-                compression: packed.compression,
-            });
-        }
     }
 
     /// How far this segment is synced.
@@ -312,7 +252,7 @@ mod tests {
                 Salvage::open(source, Path::new("log"), LogKind::Wal, buffer.segment, &Keys::NONE).unwrap();
             salvage.next().unwrap().unwrap().link().unwrap()
         };
-        let mut buffer = LogBuffer::new(1, 1, false);
+        let mut buffer = LogBuffer::new(1, false);
         buffer.append_payload(&[b"first"]);
         let first = buffer.offset;
         buffer.rotate(|| 2);

@@ -5,13 +5,11 @@ mod buffer;
 mod lease;
 mod log_index;
 mod open_files;
-pub(crate) mod packing;
 mod requests;
 mod segments;
 mod sync_turn;
 
 pub(crate) use buffer::{KEEP_BUFFER, LeaseEnd, LogBuffer, clear_for_reuse};
 pub(crate) use lease::Place;
-pub(crate) use packing::PackedOps;
 pub(crate) use requests::{Awaited, Callback, Requested, SyncRequests};
 pub(crate) use segments::{Log, LogWriter};

@@ -3,7 +3,6 @@
 use super::buffer::FIRST_BUFFER;
 use super::lease::Lease;
 use super::open_files::OpenFiles;
-use super::packing::Packing;
 use super::sync_turn::SyncTurn;
 use crate::lock_order::{Ranked, rank};
 use crate::options::TableIo;
@@ -40,7 +39,6 @@ pub(crate) struct Log {
     pub(crate) keeps_changes: AtomicBool,
     /// Whether a keyspace with a log has got an unlogged write since the store was opened.
     pub(crate) is_bypassed: AtomicBool,
-    pub(crate) packing: Packing,
 }
 
 impl Log {
@@ -70,7 +68,6 @@ impl Log {
             io,
             keeps_changes: AtomicBool::new(false),
             is_bypassed: AtomicBool::new(false),
-            packing: Packing::default(),
         }
     }
 
