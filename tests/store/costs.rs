@@ -34,6 +34,19 @@ fn a_batch_waits_only_for_its_own_keyspaces() {
 }
 
 #[test]
+fn a_busy_keyspace_does_not_keep_a_quiet_one_from_its_flush() {
+    const BUDGET: u64 = 4 << 20;
+    let env = SimEnv::new();
+    let db = Db::builder().env(Arc::new(env.clone())).memory_budget(BUDGET as usize).open("/db").unwrap();
+    db.create_keyspace("quiet", KeyspaceOptions::new()).unwrap().put("row", "1").unwrap();
+    // Background work runs only when the writer waits, so a memtable is always sealed.
+    for number in 0..1000 {
+        db.put(key(number % 20), [7; 20_000]).unwrap();
+        assert!(bytes_of(&env, ".wal") < 2 * BUDGET, "after {number} puts");
+    }
+}
+
+#[test]
 fn scans_do_not_have_the_store_rewritten_for_a_few_rows() {
     const ROWS: u64 = 12_000;
     let env = SimEnv::new();

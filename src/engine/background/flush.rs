@@ -91,8 +91,13 @@ pub(super) fn flush_pending(core: &Core) -> Result<bool> {
     flush_together(core, &waiting[..together])
 }
 
+/// In the order of their seals. Otherwise a busy keyspace could always go first, while the memtable of a
+/// quiet one keeps ever more of the log.
 fn waiting_keyspaces(core: &Core) -> Vec<Arc<KeyspaceState>> {
-    core.all_keyspaces().into_iter().filter(|keyspace| keyspace.has_sealed()).collect()
+    let keyspaces = core.all_keyspaces().into_iter();
+    let mut waiting = Vec::from_iter(keyspaces.filter_map(|one| Some((one.sealed().first()?.seqno, one))));
+    sort_by_key(&mut waiting, |(seqno, _)| *seqno);
+    waiting.into_iter().map(|(_, keyspace)| keyspace).collect()
 }
 
 /// If the sealed memtables are small and the active ones have nearly reached their limit, seals the largest

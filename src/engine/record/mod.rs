@@ -20,7 +20,9 @@ pub(crate) use header::encode_header;
 pub(crate) use header::{LogKey, begin_log, peek_header, peek_key};
 pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record};
 pub(crate) use salvage::{Damage, Salvage};
-pub(crate) use writer::{Framing, WholeSegment, append_encrypted, append_record};
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use writer::append_record;
+pub(crate) use writer::{Framing, WholeSegment, append_encrypted};
 
 use esker_table::codec::checksum::{crc32c, crc32c_append};
 use esker_table::footer::Features;

@@ -140,6 +140,7 @@ pub(crate) fn append_encrypted(
 }
 
 /// Appends a record of log `number`, which is not encrypted. See [`Framing::append`].
+#[cfg(any(test, feature = "testing"))]
 pub(crate) fn append_record(
     out: &mut Vec<u8>,
     number: u64,
