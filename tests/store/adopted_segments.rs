@@ -82,14 +82,15 @@ fn a_reader_a_writer_and_their_copies_have_all_values() {
 #[test]
 fn compaction_removes_a_short_value_from_an_adopted_segment() {
     let env = flushed();
-    let is_on_disk = || {
-        let mut files = env.files().into_iter().map(|(path, _)| env.read_file(path).unwrap());
-        files.any(|bytes| bytes.starts_with(b"ESKERLOG") && memchr::memmem::find(&bytes, SECRET).is_some())
+    let tables_with_secret = || {
+        let tables = env.files().into_iter().filter(|(path, _)| path.ends_with(".sst"));
+        let read = tables.map(|(path, _)| env.read_file(path).unwrap());
+        Vec::from_iter(read.filter(|bytes| memchr::memmem::find(bytes, SECRET).is_some()))
     };
     let (db, mut content) = (open(&env), content());
-    assert!(is_on_disk());
+    assert!(tables_with_secret().iter().any(|bytes| bytes.starts_with(b"ESKERLOG")));
     db.delete("secret").and_then(|()| db.compact("secret"..="secret")).unwrap();
-    assert!(!is_on_disk());
+    assert!(tables_with_secret().is_empty());
     content.remove(&b"secret"[..]);
     assert_has(&db, content);
 }
