@@ -114,7 +114,7 @@ impl Debt {
 
 #[cfg(all(test, not(loom)))]
 mod tests {
-    use super::super::pace::MAX_NANOS_PER_BYTE;
+    use super::super::pace::{MAX_NANOS_PER_BYTE, Memtables};
     use super::*;
 
     /// A byte takes compactions 100 ns.
@@ -162,6 +162,17 @@ mod tests {
         let pace = |l0_runs| Debt { l0_runs, ..dead(125, 100) }.pace(RATE);
         assert_eq!(pace(30), Pace::Slow { nanos_per_byte: 125 + 250, why: Cause::DeadBytes });
         assert_eq!(pace(42), Pace::Slow { nanos_per_byte: 375 + 250, why: Cause::L0Runs });
+    }
+
+    #[test]
+    fn of_debt_and_memtables_what_takes_longest_is_named() {
+        let at = |l0_runs, sealed_bytes, active_bytes| {
+            let memtables = Memtables { sealed_bytes, sealed_limit: 100, active_bytes, active_limit: 100 };
+            runs(l0_runs).pace(RATE).max(memtables.pace(RATE))
+        };
+        assert!(matches!(at(47, 60, 30), Pace::Slow { why: Cause::L0Runs, .. }));
+        assert!(matches!(at(26, 95, 30), Pace::Slow { why: Cause::Sealed, .. }));
+        assert!(matches!(at(26, 40, 90), Pace::Slow { why: Cause::Active, .. }));
     }
 
     #[test]

@@ -159,6 +159,7 @@ fn an_empty_memtable_has_nothing() {
     let mut cursor = memtable.cursor();
     assert!(!cursor.first() && !cursor.last() && !cursor.next() && !cursor.prev());
     assert!(!cursor.seek(b"", Trailer::FIRST) && !cursor.seek_before(b"\xff", Trailer::LAST));
+    assert!(!memtable.has_room_for(Size::of((b"", Trailer::new(1, Kind::Put), b""))));
 }
 
 #[test]
