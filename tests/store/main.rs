@@ -18,6 +18,7 @@ mod expiry;
 mod features;
 mod fetches;
 mod fifo;
+mod flushes_first;
 #[cfg(unix)]
 mod forks;
 mod guarded_formats;

@@ -283,13 +283,13 @@ impl Builder {
 
 /// # Limit and watch background work
 impl Builder {
-    /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only
-    /// flushes and the others compact. If the system supports it, all of them then run at a lower priority
-    /// than the program's own threads, and the compaction threads at the lowest. By default one thread
-    /// compacts for each core that the process may use, and for each 32 MiB of the
-    /// [budget](Builder::memory_budget): at least 2 and at most 32. A large compaction is divided among those
-    /// that are free, but takes all cores only if writers wait for it. A flush starts up to this number of
-    /// threads for itself, if one cannot keep up with the writers, or if the program has called `flush`.
+    /// The number of threads for flushes and compactions, from 1 to 64. Each takes flushes first, and of
+    /// several, one begins no compaction. If the system supports it, they run at a lower priority than the
+    /// program's own threads. By default one thread may compact for each core that the process may use, and
+    /// for each 32 MiB of the [budget](Builder::memory_budget): at least 2 and at most 32. A large compaction
+    /// is divided among those that are free, but takes all cores only if writers wait for it. A flush starts
+    /// up to this number of threads for itself, if one cannot keep up with the writers, or if the program has
+    /// called `flush`.
     pub fn background_threads(mut self, threads: usize) -> Self {
         self.settings.background_threads = Some(threads);
         self

@@ -25,7 +25,7 @@ use crate::sorted::{FlatMap, sort_by_key};
 use crate::store::{Core, ttl};
 use crate::sync::std_lock;
 use crate::tables::UnsyncedTable;
-use crate::workers::{Duty, side_by_side};
+use crate::workers::side_by_side;
 use esker_table::SeqNo;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -130,7 +130,7 @@ pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> 
     // Not earlier: the compaction of L0 would begin without the last run, and that run would cost a second
     // compaction.
     keyspaces.iter().for_each(|keyspace| keyspace.activity.note_seal(false));
-    core.committer.workers.wake_for(Duty::Compaction);
+    core.committer.workers.wake();
     Ok(())
 }
 
@@ -243,10 +243,10 @@ fn write_side_by_side(
     flushes: &[KeyspaceFlush<'_>],
     written: &mut FlatMap<KeyspaceId, Flushed>,
 ) -> Result<()> {
-    let taken = core.committer.workers.begin_flush();
-    let memory_a_thread = flushes.iter().map(KeyspaceFlush::memory).sum::<usize>() / taken.threads;
+    let all_threads = core.committer.workers.flush_threads();
+    let memory_a_thread = flushes.iter().map(KeyspaceFlush::memory).sum::<usize>() / all_threads;
     let threads_of = |flush: &KeyspaceFlush<'_>| {
-        ((flush.memory() + memory_a_thread / 2) / memory_a_thread.max(1)).clamp(1, taken.threads)
+        ((flush.memory() + memory_a_thread / 2) / memory_a_thread.max(1)).clamp(1, all_threads)
     };
     let further: usize = flushes.iter().map(|flush| threads_of(flush) - 1).sum();
     let (queue, written) = (Mutex::new(flushes.iter()), Mutex::new(written));
@@ -265,7 +265,7 @@ fn write_side_by_side(
         }
         Ok(())
     };
-    let threads = vec![(); taken.threads.saturating_sub(further).clamp(1, flushes.len())];
+    let threads = vec![(); all_threads.saturating_sub(further).clamp(1, flushes.len())];
     side_by_side(core.store.env.background(), "esker-flush", &threads, work).map(drop)
 }
 
@@ -355,7 +355,7 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
     core.remove_old_segments();
     core.replenish(0);
     core.committer.backpressure.progress.signal();
-    core.committer.workers.wake_for(Duty::Compaction);
+    core.committer.workers.wake();
     Ok(())
 }
 
@@ -388,7 +388,7 @@ fn tell_flushed(core: &Core, flushes: &[KeyspaceFlush<'_>], took: Duration) {
 
 #[cfg(all(test, not(loom)))]
 mod tests {
-    use super::super::scheduler::compact_once;
+    use super::super::scheduler::{Caller, compact_once};
     use super::*;
     use crate::fs::filename::FileName;
     use crate::fs::simulated::SimEnv;
@@ -404,7 +404,7 @@ mod tests {
             if matches!(event, Event::FlushBegin { .. })
                 && let Some(db) = std_lock(&its_db).take()
             {
-                while compact_once(db.core(), Duty::Compaction).unwrap() {}
+                while compact_once(db.core(), Caller::Background).unwrap() {}
             }
         };
         let builder = Db::builder().env(Arc::new(SimEnv::new())).memory_budget(2 << 20);

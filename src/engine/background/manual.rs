@@ -16,7 +16,7 @@ use crate::manifest::{FileMeta, KeyspaceEdit};
 use crate::read::Bounds;
 use crate::retention::Marked;
 use crate::store::Core;
-use crate::workers::{Counted, Duty, Lane, stand_in};
+use crate::workers::{Counted, Lane, stand_in};
 use std::sync::Arc;
 
 /// Drops the tables that lie within a range.
@@ -93,7 +93,7 @@ pub(crate) fn compact_range(
         }
         let has_worked = interrupts::go_on(step(core, keyspace, &mut plan));
         // Background work may have waited for the claim or for the threads.
-        core.committer.workers.wake_for(Duty::Compaction);
+        core.committer.workers.wake();
         if !has_worked? {
             break;
         }

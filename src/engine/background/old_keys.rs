@@ -19,7 +19,7 @@ use crate::record::{HEADER_LEN, peek_key};
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::value_tables::Moves;
-use crate::workers::{Duty, Lane};
+use crate::workers::Lane;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ fn rewrite_next(core: &Core, keyspace: &Arc<KeyspaceState>, current: KeyId) -> R
     }
     drop(claim);
     // Background work may have waited for the claim or for the thread.
-    core.committer.workers.wake_for(Duty::Compaction);
+    core.committer.workers.wake();
     Ok(true)
 }
 

@@ -4,7 +4,7 @@
 //! all of it. The pool applies the same limits to the sums. It adds them up whenever a sixteenth of the limit
 //! of active memtables has been written.
 
-use super::threads::{lower_priority, niceness, serve, step_for};
+use super::threads::{NICENESS, is_timed, serve, step_of};
 use crate::batch::Ops;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
@@ -14,7 +14,7 @@ use crate::sorted::sort_by_key;
 use crate::store::{Core, Settings, Shared, SharedMemory};
 use crate::sync::std_lock;
 use crate::tables::Cache;
-use crate::workers::{Duty, Workers, stand_in};
+use crate::workers::{Workers, stand_in};
 use crate::write::limits::WriteLimits;
 use std::cell::Cell;
 use std::fmt;
@@ -133,10 +133,8 @@ impl Pool {
             unchecked,
             checking,
         };
-        for &duty in &pool.shared.workers.duties {
-            let started = start_thread(pool.shared.workers.clone(), pool.members.clone(), duty, 0);
-            started.map_err(|error| Error::io(Path::new("the pool"), "start a thread for", error))?;
-        }
+        let started = start_threads(&pool.shared.workers, &pool.members);
+        started.map_err(|error| Error::io(Path::new("the pool"), "start a thread for", error))?;
         Ok(Pool(Arc::new(pool)))
     }
 
@@ -230,34 +228,49 @@ impl PoolState {
     }
 }
 
-/// Starts a thread of a pool, from one with this niceness.
-fn start_thread(
-    workers: Arc<Workers>,
-    members: Arc<Members>,
-    duty: Duty,
-    inherited: u8,
-) -> std::io::Result<()> {
+fn start_threads(workers: &Arc<Workers>, members: &Arc<Members>) -> std::io::Result<()> {
+    for number in 0..workers.threads {
+        start_thread(workers.clone(), members.clone(), number, NICENESS)?;
+    }
+    let (workers, members) = (workers.clone(), members.clone());
+    let sync = |core: &Core| guarded(core, || core.committer.serve_requests().unwrap_or(false));
     let work = move || {
-        lower_priority(&LocalEnv, duty, inherited);
-        let (its_workers, its_members) = (workers.clone(), members.clone());
-        stand_in::offer(move || {
-            its_members.rotate();
-            its_workers.wake_for(duty);
-            start_thread(its_workers.clone(), its_members.clone(), duty, niceness(duty)).is_ok()
-        });
-        serve(&workers, duty, || members.all(), |core| guarded_step(core, duty));
+        // It never leaves the pool.
+        stand_in::offer(|| false);
+        serve(&workers, &workers.syncs, || members.all(), sync, |_| true);
     };
     LocalEnv.spawn("esker-pool", Box::new(work)).map(drop)
 }
 
-/// A panic, most likely in a table format, makes only its own store read-only.
-fn guarded_step(core: &Core, duty: Duty) -> bool {
+/// Starts the thread with this number, which adds `niceness` to that of the calling thread.
+fn start_thread(
+    workers: Arc<Workers>,
+    members: Arc<Members>,
+    number: usize,
+    niceness: u8,
+) -> std::io::Result<()> {
+    let work = move || {
+        LocalEnv.lower_priority(niceness);
+        let (its_workers, its_members) = (workers.clone(), members.clone());
+        stand_in::offer(move || {
+            its_members.rotate();
+            its_workers.wake();
+            start_thread(its_workers.clone(), its_members.clone(), number, 0).is_ok()
+        });
+        let step = |core: &Core| guarded(core, || step_of(core, number));
+        serve(&workers, &workers.work, || members.all(), step, is_timed);
+    };
+    LocalEnv.spawn("esker-pool", Box::new(work)).map(drop)
+}
+
+/// Runs a `step` of a store. A panic, most likely in a table format, makes only that store read-only.
+fn guarded(core: &Core, step: impl FnOnce() -> bool) -> bool {
     IS_IN_POOL.set(true);
     let serving = core.locks.serving.try_read();
     if serving.is_err() || core.locks.has_left.load(SeqCst) {
         return false;
     }
-    catch_unwind(AssertUnwindSafe(|| step_for(core, duty))).unwrap_or_else(|panic| {
+    catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|panic| {
         core.committer.fail(&Error::panicked("background work", &*panic));
         core.committer.backpressure.progress.signal();
         core.committer.notify_done();

@@ -55,6 +55,6 @@ fn read_keys(core: &Core, slot: &TableSlot, mut builder: PrefixFilterBuilder) ->
 
 fn must_give_way(core: &Core) -> bool {
     let is_flush_due =
-        !core.committer.workers.flushes_are_apart() && core.committer.backpressure.sealed_bytes() > 0;
+        !core.committer.workers.keep_one_for_flushes() && core.committer.backpressure.sealed_bytes() > 0;
     is_flush_due || core.store.health.check_open().is_err()
 }

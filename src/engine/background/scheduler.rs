@@ -12,7 +12,7 @@ use crate::keyspaces::KeyspaceState;
 use crate::sorted::sort_by;
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::workers::{Duty, Lane};
+use crate::workers::Lane;
 use std::sync::Arc;
 
 /// `compact_once` compacts one keyspace after another until the input tables total this many bytes. Only then
@@ -39,12 +39,19 @@ impl Work {
     }
 }
 
+/// Who runs a compaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Caller {
+    /// A background thread, which shares the cores with the other compactions.
+    Background,
+    /// A thread of the program, which comes on top of those.
+    Program,
+}
+
 /// One round of ranking.
 struct Scheduler<'a> {
     core: &'a Core,
-    /// A thread with the duty `Compaction` shares the cores with the other compactions. Any other thread
-    /// comes on top of those.
-    duty: Duty,
+    caller: Caller,
     /// Whether any keyspace will probably get more runs.
     expects_runs: bool,
     /// Whether the disk has room for another compaction beside those that are running.
@@ -55,13 +62,13 @@ struct Scheduler<'a> {
 
 /// Runs the most urgent compaction. After a small one, also runs the next most urgent ones, because ranking
 /// all keyspaces again would take longer. Returns whether there was any work.
-pub(crate) fn compact_once(core: &Core, duty: Duty) -> Result<bool> {
+pub(crate) fn compact_once(core: &Core, caller: Caller) -> Result<bool> {
     let (keyspaces, now) = (core.all_keyspaces(), core.store.env.monotonic());
     let scheduler = Scheduler {
         core,
-        duty,
+        caller,
         expects_runs: keyspaces.iter().any(|keyspace| expects_runs(core, keyspace)),
-        has_room: duty != Duty::Compaction || core.space().is_none_or(|space| !space.is_crowded()),
+        has_room: caller == Caller::Program || core.space().is_none_or(|space| !space.is_crowded()),
         may_rewrite: !keyspaces.iter().any(|keyspace| keyspace.old_tables.is_paused(now)),
     };
     let mut ranked: Vec<_> =
@@ -119,7 +126,7 @@ impl Scheduler<'_> {
         if keyspace.is_paused() {
             return None;
         }
-        let has_spare_thread = self.duty != Duty::Compaction
+        let has_spare_thread = self.caller == Caller::Program
             || (self.has_room
                 && self.core.committer.workers.load().spare(Lane::Deeper, self.expects_runs) > 0);
         let pick = with_pick_context(self.core, keyspace, |version, context| {
@@ -160,7 +167,7 @@ impl Scheduler<'_> {
             if !core.is_limited_in_pool() {
                 taken = Some(workers.take(lane, wanted, self.expects_runs));
             } else if matches!(work, Work::Compact(Pick { choice: Choice::Compact(_), .. }))
-                && self.duty == Duty::Compaction
+                && self.caller == Caller::Background
             {
                 // Writers would soon wait for L0, so long compactions below it cannot take all turns.
                 let most = workers.load().compaction_threads() * if lane == Lane::L0 { 2 } else { 1 };
@@ -172,7 +179,7 @@ impl Scheduler<'_> {
         let Some((_claim, (work, taken, _turn))) = claimed else { return Ok(0) };
         let threads = taken.as_ref().map_or(1, |taken| taken.threads);
         // Another thread may find other work.
-        workers.wake_for(Duty::Compaction);
+        workers.wake();
         let mut bytes = 1;
         let has_worked = tolerate(keyspace, || match work {
             Work::ReplaceDamaged(number) => replace_damaged(core, keyspace, number),

@@ -1,4 +1,5 @@
-//! The order of background work. Threads and waiting writers do it one step at a time.
+//! The order of background work, which is the same for all threads: flushes first. Threads and waiting
+//! writers do it one step at a time.
 
 use super::estimates::{estimate_idle, expects_runs};
 use super::flush::flush_pending;
@@ -6,11 +7,11 @@ use super::prefix_filters::build_prefix_filters;
 use super::purge::purge_due;
 use super::reclaim::{drop_dead_tables, reclaim_wanted};
 use super::removed_log::save_removed_log;
-use super::scheduler::compact_once;
+use super::scheduler::{Caller, compact_once};
 use super::space::{seal_expired, seal_for_space};
 use crate::error::Result;
 use crate::store::{Core, ttl};
-use crate::workers::Duty;
+use crate::sync::std_try_lock;
 
 /// Does one piece of background work. Returns whether there was any.
 pub(crate) fn step(core: &Core) -> Result<bool> {
@@ -20,12 +21,23 @@ pub(crate) fn step(core: &Core) -> Result<bool> {
     if core.committer.workers.stepped && core.committer.serve_requests()? {
         return Ok(true);
     }
-    Ok(flush_step(core)? || compact_step(core, Duty::All)?)
+    Ok(flush_step(core)? || compact_step(core, Caller::Program)?)
+}
+
+/// The same on a background thread. Only one of them flushes a store at a time, and the others go on to
+/// compact, if they `may_compact`.
+pub(super) fn step_in_background(core: &Core, may_compact: bool) -> Result<bool> {
+    if let Some(_turn) = std_try_lock(&core.locks.flush_turn)
+        && flush_step(core)?
+    {
+        return Ok(true);
+    }
+    Ok(may_compact && compact_step(core, Caller::Background)?)
 }
 
 /// Does one piece of the work that writers may wait for: prepares the next log segment if necessary, and
 /// flushes memtables. Returns whether there was a flush.
-pub(super) fn flush_step(core: &Core) -> Result<bool> {
+fn flush_step(core: &Core) -> Result<bool> {
     free_for_log(core);
     if core.directory.watch(&core.committer, core.settings.stop_if_removed) {
         save_removed_log(core)?;
@@ -49,7 +61,7 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
 
 /// Purges expired keys, and runs the compactions that are needed most. If there are none, estimates dead
 /// space. Returns whether there was any work.
-pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
+fn compact_step(core: &Core, caller: Caller) -> Result<bool> {
     core.store.health.check_writable()?;
     // The thread that flushes may be busy.
     core.committer.prepare_next_segment()?;
@@ -72,7 +84,7 @@ pub(super) fn compact_step(core: &Core, duty: Duty) -> Result<bool> {
         // Some purge may always be due, so a compaction follows in the same step.
         let has_purged = purge_due(core);
         let has_filtered = build_prefix_filters(core);
-        if compact_once(core, duty)? || estimate_idle(core) || has_purged || has_filtered {
+        if compact_once(core, caller)? || estimate_idle(core) || has_purged || has_filtered {
             return Ok(true);
         }
     }

@@ -3,13 +3,12 @@
 use super::admission::renew_allowance;
 use super::purge::is_purged;
 use super::scrub::scrub_step;
-use super::steps::{compact_step, flush_step, step};
+use super::steps::step_in_background;
 use crate::error::{Error, Result};
-use crate::fs::Env;
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::workers::{Duty, Workers, stand_in};
+use crate::workers::{Signal, Workers, stand_in};
 use crate::write::committer::Committer;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, Once};
@@ -22,10 +21,9 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOK_AT_REST: Duration = Duration::from_secs(8);
 
-/// The nice values of the flush thread and the compaction threads, which give readers and writers priority.
-/// With higher values, flushes would fall behind, and L0 would grow until writers stall.
-const FLUSHES: u8 = 3;
-const COMPACTIONS: u8 = 6;
+/// The nice value of background threads, which gives readers and writers priority. With a higher one, flushes
+/// would fall behind.
+pub(super) const NICENESS: u8 = 3;
 
 /// So many threads for flushes and compactions start with the store. The others start once those have had
 /// work, as far as the system allows.
@@ -40,8 +38,7 @@ impl Threads {
     /// environment leaves background work to the caller ([`crate::env::Background::Stepped`]).
     pub(crate) fn start(core: &Arc<Core>) -> Result<Threads> {
         core.caches.tables.set_workers(&core.committer.workers);
-        let duties = &core.committer.workers.duties;
-        if duties.is_empty() || core.committer.workers.are_shared {
+        if core.committer.workers.threads == 0 || core.committer.workers.are_shared {
             return Ok(Threads::default());
         }
         let threads = Threads::default();
@@ -56,24 +53,20 @@ impl Threads {
 
     fn start_first(&self, core: &Arc<Core>) -> Result<()> {
         let others = Arc::new(Once::new());
-        for &duty in core.committer.workers.duties.iter().take(AT_THE_START) {
-            let name = if duty == Duty::Flush { "esker-flush" } else { "esker-background" };
+        for number in 0..core.committer.workers.threads.min(AT_THE_START) {
             let (all, others) = (self.clone(), others.clone());
-            self.spawn(core, name, move |core| {
-                lower_priority(&*core.store.env, duty, 0);
-                run(core, duty, || others.call_once(|| all.start_others(core, niceness(duty))))
+            self.spawn(core, "esker-background", move |core| {
+                core.store.env.lower_priority(NICENESS);
+                run(core, number, || others.call_once(|| all.start_others(core)));
             })?;
         }
         self.spawn(core, "esker-sync", |core| core.committer.run_sync_thread(|| renew_allowance(core)))
     }
 
-    fn start_others(&self, core: &Arc<Core>, own_niceness: u8) {
-        for &duty in core.committer.workers.duties.iter().skip(AT_THE_START) {
-            let work = move |core: &Arc<Core>| {
-                lower_priority(&*core.store.env, duty, own_niceness);
-                run(core, duty, || {});
-            };
-            if self.spawn(core, "esker-background", work).is_err() {
+    /// They inherit the priority of the calling thread.
+    fn start_others(&self, core: &Arc<Core>) {
+        for number in AT_THE_START..core.committer.workers.threads {
+            if self.spawn(core, "esker-background", move |core| run(core, number, || {})).is_err() {
                 break;
             }
         }
@@ -85,7 +78,7 @@ impl Threads {
             return Ok(());
         }
         self.spawn(core, "esker-scrub", |core| {
-            core.store.env.lower_priority(COMPACTIONS);
+            core.store.env.lower_priority(NICENESS);
             while core.scrubber.wait_for_work() {
                 scrub_step(core);
             }
@@ -128,86 +121,63 @@ fn supervise(committer: &Committer, body: impl FnOnce()) {
     committer.notify_done();
 }
 
-pub(super) fn niceness(duty: Duty) -> u8 {
-    match duty {
-        // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes
-        // wait for its compactions.
-        Duty::All | Duty::Sync => 0,
-        Duty::Flush => FLUSHES,
-        Duty::Compaction => COMPACTIONS,
-    }
-}
-
-/// Gives the calling thread the priority of its duty. It has `inherited` the niceness of the thread that
-/// started it.
-pub(super) fn lower_priority(env: &dyn Env, duty: Duty, inherited: u8) {
-    if niceness(duty) > inherited {
-        env.lower_priority(niceness(duty) - inherited);
-    }
-}
-
-/// The body of a background thread of one store.
-fn run(core: &Arc<Core>, duty: Duty, after_work: impl Fn()) {
-    serve(
-        &core.committer.workers,
-        duty,
-        || vec![core.clone()],
-        |core| {
-            let has_worked = step_for(core, duty);
-            if has_worked {
-                after_work();
-            }
-            has_worked
-        },
-    );
-}
-
-/// Does one piece of the work of this duty. Returns whether there was any.
-pub(super) fn step_for(core: &Core, duty: Duty) -> bool {
-    let done = match duty {
-        Duty::All => step(core),
-        Duty::Flush => flush_step(core),
-        Duty::Compaction => compact_step(core, duty),
-        Duty::Sync => core.committer.serve_requests(),
+/// The body of the background thread with this number.
+fn run(core: &Arc<Core>, number: usize, after_work: impl Fn()) {
+    let workers = &core.committer.workers;
+    let step = |core: &Core| {
+        let has_worked = step_of(core, number);
+        if has_worked {
+            after_work();
+        }
+        has_worked
     };
-    // A failure was reported. The work is repeated later, for example when a full disk has space again.
-    done.unwrap_or(false)
+    serve(workers, &workers.work, || vec![core.clone()], step, is_timed);
 }
 
-/// Calls `step` for each of the `stores` in turn whenever there may be work, until the workers are stopped.
+/// Does one piece of work on the thread with this number. Returns whether there was any.
+pub(super) fn step_of(core: &Core, number: usize) -> bool {
+    let may_compact = number > 0 || !core.committer.workers.keep_one_for_flushes();
+    // A failure was reported. The work is repeated later, for example when a full disk has space again.
+    step_in_background(core, may_compact).unwrap_or(false)
+}
+
+/// Calls `step` for each of the `stores` in turn whenever `work` is signalled, until the workers are stopped.
+/// It also looks from time to time, and often while any store `is_timed`.
 pub(super) fn serve(
     workers: &Workers,
-    duty: Duty,
+    work: &Signal,
     stores: impl Fn() -> Vec<Arc<Core>>,
     step: impl Fn(&Core) -> bool,
+    is_timed: impl Fn(&Core) -> bool,
 ) {
-    let mut look = LOOK_EVERY;
-    while let Some(was_woken) = workers.wait_for_work(duty, look) {
-        let must_look = was_woken || stores().iter().any(|core| is_timed(core, duty));
+    let (mut look, mut seen) = (LOOK_EVERY, 0);
+    while !workers.are_stopped() {
+        work.wait(seen, Some(look));
+        let must_look = work.count() != seen || stores().iter().any(|core| is_timed(core));
         look = if must_look { LOOK_EVERY } else { (look * 2).min(LOOK_AT_REST) };
-        let mut has_worked = true;
-        while has_worked && !workers.are_stopped() {
-            has_worked = false;
+        loop {
+            seen = work.count();
+            if workers.are_stopped() {
+                return;
+            }
+            let mut has_worked = false;
             for core in stores() {
                 has_worked |= step(&core);
                 if workers.are_shared && stand_in::was_called() {
-                    return workers.wake_for(duty);
+                    return workers.wake();
                 }
             }
-            if has_worked {
-                look = LOOK_EVERY;
+            if !has_worked {
+                break;
             }
+            look = LOOK_EVERY;
         }
     }
 }
 
-/// Whether work of this duty may become due without a write. Nothing wakes a thread when entries expire, or
-/// when a full disk has space again.
-fn is_timed(core: &Core, duty: Duty) -> bool {
-    let expires =
-        |one: &Arc<KeyspaceState>| one.ttl_buckets.has_ttl() || (duty != Duty::Flush && is_purged(one));
-    duty == Duty::Sync
-        || core.store.health.is_short()
-        || core.store.disk.is_full()
-        || core.all_keyspaces().iter().any(expires)
+/// Whether work may become due without a write. Nothing wakes a thread when entries expire, or when a full
+/// disk has space again.
+pub(super) fn is_timed(core: &Core) -> bool {
+    let expires = |one: &Arc<KeyspaceState>| one.ttl_buckets.has_ttl() || is_purged(one);
+    core.store.health.is_short() || core.store.disk.is_full() || core.all_keyspaces().iter().any(expires)
 }

@@ -27,7 +27,6 @@ use crate::manifest::KeyspaceId;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::store::{Core, KeyOwner, ttl};
 use crate::sync::std_lock;
-use crate::workers::Duty;
 use crate::write::WriteOptions;
 use crate::write::committer::{Committed, Until};
 use esker_table::SeqNo;
@@ -278,7 +277,7 @@ impl Limit {
             keyspaces.iter().for_each(|keyspace| keyspace.claims.wait_for_running());
             core.store.health.check_writable()?;
             // This does nothing if a background thread was faster. The compaction is then still due.
-            background::compact_once(core, Duty::All)?;
+            background::compact_once(core, background::Caller::Program)?;
         }
         Ok(())
     }

@@ -96,9 +96,9 @@ impl Debt {
         excess(self.dead_bytes, (allowed, allowed + allowed / 2))
     }
 
-    /// Whether dead bytes slow writers.
-    pub(crate) fn has_much_dead(&self) -> bool {
-        self.excess_of_dead() > 0.0
+    /// Whether writers wait for compactions, or soon will.
+    pub(crate) fn needs_compaction(&self) -> bool {
+        self.nearly_slows_writers() || self.excess_of_dead() > 0.0
     }
 
     /// Whether there are so many runs that writers wait for compactions.

@@ -14,7 +14,6 @@ use crate::metrics::Metrics;
 use crate::operator::MergeOperator;
 use crate::tables::{SharedView, TableCache, TableSlot};
 use crate::value_tables::ValueTables;
-use crate::workers::Duty;
 use esker_table::SeqNo;
 use esker_table::key::filter_hash;
 use std::sync::Arc;
@@ -249,7 +248,7 @@ impl ReadState {
         if samples > 0 {
             self.mem.deletes_passed.fetch_add(samples * SAMPLED_DELETES, Ordering::Relaxed);
             if is_flush_paid(&self.mem) {
-                self.cache.wake(Duty::Flush);
+                self.cache.wake();
             }
         }
     }

@@ -25,7 +25,7 @@ use crate::metrics::Metrics;
 use crate::options::TableIo;
 use crate::sorted::sort_by_key;
 use crate::sync::std_lock;
-use crate::workers::{Duty, Workers};
+use crate::workers::Workers;
 use esker_table::stripes::LazyStripes;
 use esker_table::{BlockSource, ByteSource, Fragments, ReadOptions, TableFormat};
 use std::borrow::Cow;
@@ -99,8 +99,8 @@ impl TableCache {
     }
 
     /// Tells those threads that readers have paid for work.
-    pub(crate) fn wake(&self, duty: Duty) {
-        self.shared.wake(duty);
+    pub(crate) fn wake(&self) {
+        self.shared.wake();
     }
 
     /// Marks the store as closed, and holds the files that remaining readers need, because the next process
@@ -257,10 +257,10 @@ impl TableCache {
 }
 
 impl TableCacheInner {
-    fn wake(&self, duty: Duty) {
+    fn wake(&self) {
         // A forked child has no workers, and may have inherited their lock while it was held.
         if let Some(workers) = self.workers.get().filter(|_| !self.dir.origin.is_inherited()) {
-            workers.wake_for(duty);
+            workers.wake();
         }
     }
 
@@ -358,7 +358,7 @@ impl TableSlot {
         let before = self.credit.fetch_add(bytes, Ordering::Relaxed);
         let doublings = |credit: u64| (credit / MIN_CREDIT).checked_ilog2();
         if doublings(before.saturating_add(bytes)) > doublings(before) {
-            self.shared.wake(Duty::Compaction);
+            self.shared.wake();
         }
     }
 
@@ -367,7 +367,7 @@ impl TableSlot {
     pub(crate) fn note_missed_prefix(&self, len: usize, enough: u64) {
         if self.prefix_filter().is_none() && std_lock(&self.missed_prefixes).add(len, enough) {
             std_lock(&self.shared.wanting_filters).insert(self.meta.number);
-            self.shared.wake(Duty::Compaction);
+            self.shared.wake();
         }
     }
 

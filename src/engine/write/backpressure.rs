@@ -21,10 +21,10 @@ use crate::manifest::KeyspaceId;
 use crate::memtable::ENTRY_BYTES;
 use crate::sorted::FlatMap;
 use crate::sync::{Apart, std_lock};
-use crate::workers::Workers;
+use crate::workers::{Signal, Workers};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// The longest delay for a caller whose writes must not wait, such as a thread that serves many clients.
@@ -58,7 +58,8 @@ pub(crate) struct Backpressure {
     opened: Instant,
     /// For each writer that waits for something other than its pace, the reason.
     stopped: Mutex<Vec<&'static str>>,
-    pub(crate) progress: Progress,
+    /// Background work signals its progress and its failures.
+    pub(crate) progress: Signal,
     pub(crate) counters: StallCounters,
 }
 
@@ -98,35 +99,6 @@ pub(crate) struct StallCounters {
     pub(crate) slowed: AtomicU64,
 }
 
-/// Counts how often background work made progress. A writer reads the count before it checks the backlog, so
-/// it misses no progress between the check and its wait.
-#[derive(Debug, Default)]
-pub(crate) struct Progress {
-    count: Mutex<u64>,
-    changed: Condvar,
-}
-
-impl Progress {
-    fn count(&self) -> u64 {
-        *std_lock(&self.count)
-    }
-
-    /// Tells waiting writers that background work made progress or failed.
-    pub(crate) fn signal(&self) {
-        *std_lock(&self.count) += 1;
-        self.changed.notify_all();
-    }
-
-    /// Waits until the count is no longer `seen`, for at most `limit`.
-    fn wait(&self, seen: u64, limit: Option<Duration>) {
-        let (count, is_unchanged) = (std_lock(&self.count), |count: &mut u64| *count == seen);
-        match limit {
-            Some(limit) => drop(self.changed.wait_timeout_while(count, limit, is_unchanged)),
-            None => drop(self.changed.wait_while(count, is_unchanged)),
-        }
-    }
-}
-
 /// Fails if the keyspace is at a hard limit, and a full disk blocks its compactions.
 fn check_room(keyspace: &KeyspaceState) -> Result<()> {
     if !matches!(keyspace.backlog.pace(), Pace::Stop { .. }) {
@@ -160,7 +132,7 @@ impl Backpressure {
             schedules: Mutex::default(),
             opened: Instant::now(),
             stopped: Mutex::default(),
-            progress: Progress::default(),
+            progress: Signal::default(),
             counters: StallCounters::default(),
         }
     }
@@ -400,7 +372,6 @@ impl Backpressure {
 
 #[cfg(all(test, not(loom)))]
 mod tests {
-    use super::*;
 
     #[test]
     fn a_writer_that_a_pause_holds_up_counts_as_stalled() {
@@ -414,13 +385,5 @@ mod tests {
             }
         });
         assert_eq!((db.is_stalled(), db.stats().stalls), (false, 1));
-    }
-
-    #[test]
-    fn progress_between_looking_and_waiting_is_not_missed() {
-        let progress = Progress::default();
-        let seen = progress.count();
-        progress.signal();
-        progress.wait(seen, None);
     }
 }

@@ -6,7 +6,6 @@ use crate::error::{Error, Result};
 use crate::fs::Background;
 use crate::options::Durability;
 use crate::sync::{Ordering, lock, wait};
-use crate::workers::Duty;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::PoisonError;
 use std::task::Waker;
@@ -50,7 +49,7 @@ impl Committer {
     fn wake_sync_thread(&self) {
         self.requests.changed.notify_one();
         if self.workers.are_shared {
-            self.workers.wake_for(Duty::Sync);
+            self.workers.syncs.signal();
         }
     }
 
