@@ -1,13 +1,15 @@
 //! Releases up to 0.1.4 made segments of the log their value tables. Those stay readable.
 
+use esker::changes::ChangeKind;
 use esker::env::Env;
 use esker::layers::random::Random;
 use esker::testing::SimEnv;
 use esker::tools::{Backups, InspectOptions, RepairOptions};
-use esker::{Db, Readable};
+use esker::{Db, Error, Readable, Slice};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// `tests/golden/README.md` says what it holds.
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/adopted-v5");
@@ -15,19 +17,30 @@ const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/adopted-v5");
 /// Its files that have two names: as a segment, and as a table.
 const ADOPTED: [(&str, &str); 2] = [("000005.wal", "000009.sst"), ("000008.wal", "000012.sst")];
 
+/// A store whose packed commits are only in its log. The same README describes it.
+const PACKED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/packed-v5");
+
+/// When its key `expiring` expires.
+const EXPIRES_MILLIS: u64 = 4_000_000_000_000;
+
 const SECRET: &[u8] = b"a short value that must leave the disk";
 
 fn in_store(name: &str) -> std::path::PathBuf {
     Path::new("store").join(name)
 }
 
-fn golden() -> SimEnv {
+fn copy_of(folder: &str) -> SimEnv {
     let env = SimEnv::new();
     env.create_dir_all("store".as_ref()).unwrap();
-    for file in std::fs::read_dir(GOLDEN).unwrap().map(Result::unwrap) {
+    for file in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
         env.write_file(Path::new("store").join(file.file_name()), &std::fs::read(file.path()).unwrap())
             .unwrap();
     }
+    env
+}
+
+fn golden() -> SimEnv {
+    let env = copy_of(GOLDEN);
     for (segment, table) in ADOPTED {
         env.remove_file(&in_store(table)).unwrap();
         env.hard_link(&in_store(segment), &in_store(table)).unwrap();
@@ -140,4 +153,100 @@ fn inspection_shows_an_adopted_segment_as_a_table() {
     let (segment, table) = ADOPTED[0];
     assert!(inspect(table).contains("of the log; its index begins at"));
     assert!(inspect(segment).contains("batch of 1"));
+}
+
+#[test]
+fn a_flipped_bit_in_an_adopted_segment_gives_no_wrong_value() {
+    let (content, mut random, mut errors) = (content(), Random::new(1), [0; 2]);
+    for round in 0..200 {
+        let (env, which) = (flushed(), round % 2);
+        let table = in_store(ADOPTED[which].1);
+        let (offset, bit) = (random.below(env.file_len(&table).unwrap()), random.below(8));
+        env.flip(&table, offset, 1 << bit).unwrap();
+        let flip = format!("bit {bit} at {offset} of {}", table.display());
+        let assert_names_table = |error: Error| {
+            assert!(error.to_string().contains(ADOPTED[which].1), "{flip}: {error}");
+        };
+        let db = open(&env);
+        let mut check = || {
+            for (key, value) in &content {
+                match db.get(key) {
+                    Ok(found) => assert!(found.as_deref() == Some(&value[..]), "{flip}: key {key:?}"),
+                    Err(error) => {
+                        assert_names_table(error);
+                        errors[which] += 1;
+                    }
+                }
+            }
+        };
+        check();
+        // A compaction copies the values, and must not give a damaged one a valid checksum.
+        db.compact(..).unwrap_or_else(assert_names_table);
+        check();
+    }
+    assert!(errors.iter().all(|&count| count > 0), "no read has met the damage: {errors:?}");
+}
+
+/// The commits in the log of `PACKED`.
+fn packed_commits() -> [Vec<ChangeKind>; 3] {
+    let slice = |bytes: &[u8]| Slice::from(bytes.to_vec());
+    let put = |key: &[u8], value: &[u8]| ChangeKind::Put { key: slice(key), value: slice(value) };
+    let mut state = 1u32;
+    let noise = [(); 9000].map(|()| {
+        state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        state.to_be_bytes()[0]
+    });
+    let batch = vec![
+        put(b"first", b"short"),
+        put(b"a", &[1; 9000]),
+        put(b"b", &vec![2; 20_000]),
+        ChangeKind::Delete { key: slice(b"gone") },
+        put(b"c", &[3; 8192]),
+        put(b"last", b"short"),
+    ];
+    let (key, value) = (slice(b"expiring"), slice(&[4; 9000]));
+    let expiring = ChangeKind::PutExpiring { key, value, expires_millis: EXPIRES_MILLIS };
+    [batch, vec![expiring], vec![put(b"noise", &noise)]]
+}
+
+/// Checks `PACKED` before a flush, after it, and after another opening.
+fn around_a_flush(check: impl Fn(&Db)) {
+    let env = copy_of(PACKED);
+    let db = open(&env);
+    assert!(db.stats().memtable_bytes > 0);
+    check(&db);
+    db.flush().unwrap();
+    check(&db);
+    db.close().unwrap();
+    check(&open(&env));
+}
+
+#[test]
+fn packed_commits_keep_their_pairs_and_their_expiry() {
+    let mut content = BTreeMap::from([(b"flushed".to_vec(), vec![0; 9000])]);
+    for change in packed_commits().concat() {
+        if let ChangeKind::Put { key, value } | ChangeKind::PutExpiring { key, value, .. } = change {
+            content.insert(key.to_vec(), value.to_vec());
+        }
+    }
+    around_a_flush(|db| {
+        assert_has(db, content.clone());
+        for key in content.keys() {
+            let expiry = (key == b"expiring").then(|| UNIX_EPOCH + Duration::from_millis(EXPIRES_MILLIS));
+            assert_eq!(db.get_expiring(key).unwrap().unwrap().1, expiry);
+        }
+    });
+}
+
+#[test]
+fn the_change_feed_gives_packed_commits() {
+    const SUBSCRIBED_AT: u64 = 132;
+    around_a_flush(|db| {
+        let mut feed = db.resume_changes("reader", SUBSCRIBED_AT).unwrap();
+        for commit in packed_commits() {
+            let changes = feed.try_next().unwrap().unwrap().changes;
+            assert!(changes.into_iter().map(|change| change.kind).eq(commit));
+        }
+        assert!(feed.try_next().unwrap().is_none());
+    });
 }
