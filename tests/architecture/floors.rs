@@ -54,7 +54,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/background",
-        "interrupts keepers prefix_filters simulation told_job < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
+        "giving_way interrupts keepers prefix_filters simulation told_job < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
          removed_log replace_damaged rescue slices < room < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
@@ -143,7 +143,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/value_tables", "repair < reader writer < moves"),
     ("src/engine/wal", "follow replay segment"),
     ("src/engine/watches", "queue < prefixes"),
-    ("src/engine/workers", "awaited fetchers load side_by_side signal stand_in"),
+    ("src/engine/workers", "awaited fetchers load queue side_by_side signal stand_in"),
     (
         "src/engine/write",
         "hidden limits log options publish_queue schedule < commit_state < backpressure < committer < in_place < failures group_commit \

@@ -1,4 +1,4 @@
-//! Every background thread takes flushes first, and work that hangs keeps no flush from another thread.
+//! Background work that hangs keeps no flush from the other threads.
 
 use super::{key, noise};
 use esker::env::Background;

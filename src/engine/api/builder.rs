@@ -284,7 +284,7 @@ impl Builder {
 /// # Limit and watch background work
 impl Builder {
     /// The number of threads for flushes and compactions, from 1 to 64. Each takes flushes first, and of
-    /// several, one begins no compaction. If the system supports it, they run at a lower priority than the
+    /// several, compactions leave one free. If the system supports it, they run at a lower priority than the
     /// program's own threads. By default one thread may compact for each core that the process may use, and
     /// for each 32 MiB of the [budget](Builder::memory_budget): at least 2 and at most 32. A large compaction
     /// is divided among those that are free, but takes all cores only if writers wait for it. A flush starts

@@ -70,7 +70,7 @@ pub(crate) fn compact_range(
     }
     // The plan trusts all newer tables. So background work must be as thorough as its own steps from now on.
     // A compaction that has begun may also have older options, and snapshots that are released since.
-    let _counted = Counted::new(&keyspace.manual_compactions, 1);
+    let _counted = Counted::new(&keyspace.manual_compactions);
     keyspace.claims.wait_for_running();
     while interrupts::go_on(rewrite_clipped(core, keyspace))? {}
     let mut plan = ManualPlan::new(

@@ -8,6 +8,7 @@ mod bypass;
 mod estimates;
 mod fifo;
 mod flush;
+mod giving_way;
 mod interrupts;
 mod keepers;
 mod manual;

@@ -4,21 +4,22 @@
 //! all of it. The pool applies the same limits to the sums. It adds them up whenever a sixteenth of the limit
 //! of active memtables has been written.
 
-use super::threads::{NICENESS, is_timed, serve, step_of};
+use super::steps::run_task;
+use super::threads::{self, NICENESS, catch_panic, serve};
 use crate::batch::Ops;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
-use crate::fs::{Env, LocalEnv};
+use crate::fs::{Background, Env, LocalEnv};
 use crate::memtable::ENTRY_BYTES;
 use crate::sorted::sort_by_key;
 use crate::store::{Core, Settings, Shared, SharedMemory};
 use crate::sync::std_lock;
 use crate::tables::Cache;
-use crate::workers::{Workers, stand_in};
+use crate::workers::{Task, Workers, stand_in};
 use crate::write::limits::WriteLimits;
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::{
     AtomicUsize,
@@ -67,23 +68,21 @@ struct PoolState {
     checking: Mutex<()>,
 }
 
+/// The stores, by their numbers in the queue.
 #[derive(Default)]
-struct Members(Mutex<Vec<Weak<Core>>>);
+struct Members(Mutex<BTreeMap<u64, Weak<Core>>>);
 
 impl Members {
     /// The stores that are not closed.
     fn all(&self) -> Vec<Arc<Core>> {
-        let mut stores: Vec<_> = std_lock(&self.0).iter().filter_map(Weak::upgrade).collect();
+        let mut stores: Vec<_> = std_lock(&self.0).values().filter_map(Weak::upgrade).collect();
         stores.retain(|core| core.store.health.check_open().is_ok());
         stores
     }
 
-    /// Lets another store come first. A thread that leaves does not finish its round.
-    fn rotate(&self) {
-        let mut members = std_lock(&self.0);
-        if !members.is_empty() {
-            members.rotate_left(1);
-        }
+    fn get(&self, store: u64) -> Option<Arc<Core>> {
+        let core = std_lock(&self.0).get(&store)?.upgrade();
+        core.filter(|core| core.store.health.check_open().is_ok())
     }
 }
 
@@ -122,7 +121,7 @@ impl Pool {
         memory: Option<SharedMemory>,
         limits_memtables: bool,
     ) -> Result<Pool> {
-        let workers = Arc::new(Workers::shared(settings.threads().max(2)));
+        let workers = Arc::new(Workers::new(Background::Threads, settings.threads().max(2)));
         let (members, unchecked, checking) = Default::default();
         let pool = PoolState {
             origin: Origin::default(),
@@ -162,15 +161,14 @@ impl Pool {
 
     /// Lets the threads serve a store until it is closed.
     pub(crate) fn join(&self, core: &Arc<Core>) {
-        let mut members = std_lock(&self.0.members.0);
-        members.retain(|member| member.strong_count() > 0);
-        members.push(Arc::downgrade(core));
+        std_lock(&self.0.members.0).insert(core.committer.workers.store, Arc::downgrade(core));
         // Its recovered memtables may exceed the limit.
         self.0.unchecked.fetch_add(self.0.limits.memtable_bytes, Relaxed);
     }
 
     /// Keeps the threads from a store that is closing, and waits for those that are at work on it.
     pub(crate) fn leave(&self, core: &Core) {
+        std_lock(&self.0.members.0).remove(&core.committer.workers.store);
         core.locks.has_left.store(true, SeqCst);
         // A callback on a thread of the pool may close a store. That thread cannot wait for itself.
         if !IS_IN_POOL.get() {
@@ -229,53 +227,48 @@ impl PoolState {
 }
 
 fn start_threads(workers: &Arc<Workers>, members: &Arc<Members>) -> std::io::Result<()> {
-    for number in 0..workers.threads {
-        start_thread(workers.clone(), members.clone(), number, NICENESS)?;
+    for _ in 0..workers.threads {
+        start_thread(workers.clone(), members.clone(), NICENESS)?;
     }
     let (workers, members) = (workers.clone(), members.clone());
-    let sync = |core: &Core| guarded(core, || core.committer.serve_requests().unwrap_or(false));
-    let work = move || {
-        // It never leaves the pool.
-        stand_in::offer(|| false);
-        serve(&workers, &workers.syncs, || members.all(), sync, |_| true);
-    };
-    LocalEnv.spawn("esker-pool", Box::new(work)).map(drop)
+    LocalEnv.spawn("esker-pool", Box::new(move || serve_syncs(&workers, &members))).map(drop)
 }
 
-/// Starts the thread with this number, which adds `niceness` to that of the calling thread.
-fn start_thread(
-    workers: Arc<Workers>,
-    members: Arc<Members>,
-    number: usize,
-    niceness: u8,
-) -> std::io::Result<()> {
+/// Starts a thread for flushes and compactions, which adds `niceness` to that of the calling thread.
+fn start_thread(workers: Arc<Workers>, members: Arc<Members>, niceness: u8) -> std::io::Result<()> {
     let work = move || {
         LocalEnv.lower_priority(niceness);
         let (its_workers, its_members) = (workers.clone(), members.clone());
-        stand_in::offer(move || {
-            its_members.rotate();
-            its_workers.wake();
-            start_thread(its_workers.clone(), its_members.clone(), number, 0).is_ok()
-        });
-        let step = |core: &Core| guarded(core, || step_of(core, number));
-        serve(&workers, &workers.work, || members.all(), step, is_timed);
+        stand_in::offer(move || start_thread(its_workers.clone(), its_members.clone(), 0).is_ok());
+        let step = |task| {
+            let (Task::Flush(store) | Task::Compaction(store)) = task;
+            let core = members.get(store)?;
+            let has_worked = guarded(&core, || run_task(&core, task));
+            Some((core, has_worked))
+        };
+        serve(&workers.queue, || members.all(), step);
     };
     LocalEnv.spawn("esker-pool", Box::new(work)).map(drop)
 }
 
-/// Runs a `step` of a store. A panic, most likely in a table format, makes only that store read-only.
+/// Makes the submitted writes of all stores durable, until the pool ends.
+fn serve_syncs(workers: &Workers, members: &Members) {
+    while !workers.are_stopped() {
+        let (seen, mut has_worked) = (workers.syncs.count(), false);
+        for core in members.all() {
+            has_worked |= guarded(&core, || core.committer.serve_requests().unwrap_or(false));
+        }
+        if !has_worked {
+            workers.syncs.wait(seen, Some(threads::LOOK_EVERY));
+        }
+    }
+}
+
+/// Runs a `step` of a store, unless that is leaving the pool. Returns whether there was any work.
 fn guarded(core: &Core, step: impl FnOnce() -> bool) -> bool {
     IS_IN_POOL.set(true);
     let serving = core.locks.serving.try_read();
-    if serving.is_err() || core.locks.has_left.load(SeqCst) {
-        return false;
-    }
-    catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|panic| {
-        core.committer.fail(&Error::panicked("background work", &*panic));
-        core.committer.backpressure.progress.signal();
-        core.committer.notify_done();
-        false
-    })
+    serving.is_ok() && !core.locks.has_left.load(SeqCst) && catch_panic(core, step).unwrap_or(false)
 }
 
 impl Drop for PoolState {

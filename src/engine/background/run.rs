@@ -2,6 +2,7 @@
 
 use super::estimates::estimate;
 use super::flush::flush_pending;
+use super::giving_way::GivingWay;
 use super::interrupts::{self, INTERRUPTED};
 use super::new_tables::{job_context, replace_tables};
 use super::told_job::ToldJob;
@@ -53,7 +54,8 @@ pub(super) fn with_job<T>(
     );
     let began = core.store.env.monotonic();
     let told = tell_begun(core, keyspace, &pick);
-    let between = between_entries(core, keyspace);
+    let giving_way = GivingWay::new(core, keyspace, pick.reason);
+    let between = between_entries(core, keyspace, &giving_way);
     let context = context_for(core, keyspace, &pick, threads, &between);
     let (reason, output_level, is_paced) = (pick.reason, pick.choice.output_level(), sets_pace(&pick));
     // It would keep the tables that the steps pass on the disk.
@@ -70,7 +72,7 @@ pub(super) fn with_job<T>(
     }
     if is_paced && job.report.bytes_read > 0 {
         // Compactions that run side by side share their time.
-        let took = core.store.env.monotonic().saturating_sub(began);
+        let took = core.store.env.monotonic().saturating_sub(began + giving_way.slept() / threads as u32);
         keyspace.backlog.note_compaction(job.report.bytes_out_of_l0, took / at_once as u32);
     }
     tell_ended(core, keyspace, output_level, job.outputs.len(), &job.report, began);
@@ -201,9 +203,14 @@ fn pass_credit_on(core: &Core, choice: &Choice, added: &[AddedFile]) -> Vec<Arc<
 }
 
 /// What a compaction does between its entries.
-fn between_entries<'a>(core: &'a Core, keyspace: &'a KeyspaceState) -> impl Fn() -> Result<()> + 'a {
+fn between_entries<'a>(
+    core: &'a Core,
+    keyspace: &'a KeyspaceState,
+    giving_way: &'a GivingWay<'a>,
+) -> impl Fn() -> Result<()> + 'a {
     let was_limited = core.is_limited_in_pool();
     move || {
+        giving_way.sleep_if_crowded();
         // It counts as one of the pool's, so it must begin anew.
         if !was_limited && core.is_limited_in_pool() {
             return Err(INTERRUPTED);
@@ -245,21 +252,12 @@ pub(super) fn tell_ended(
     });
 }
 
-/// Does the work that writers may be waiting for, in the middle of a compaction. Fails if that must give up.
-///
-/// If the compactions have all cores but one, a flush takes the place of one of them: that thread does it,
-/// or waits for the one that has begun it. Otherwise both would take turns with the program's thread, for a
-/// tick of the scheduler each, however low their priority.
+/// Does the work that writers may be waiting for, in the middle of a long compaction. Fails if it must give
+/// up.
 pub(super) fn serve_others(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
-    let workers = &core.committer.workers;
     interrupts::check(keyspace)?;
     core.committer.prepare_next_segment()?;
-    if core.committer.backpressure.sealed_bytes() == 0 {
-        return Ok(());
-    }
-    let is_needed = || keyspace.backlog.debt().needs_compaction() || core.store.disk.is_full();
-    let aside = workers.step_aside().filter(|_| !is_needed());
-    if aside.is_some() || !workers.keep_one_for_flushes() {
+    if !core.committer.workers.keep_one_for_flushes() && core.committer.backpressure.sealed_bytes() > 0 {
         flush_pending(core)?;
     }
     Ok(())

@@ -1,5 +1,4 @@
-//! The order of background work, which is the same for all threads: flushes first. Threads and waiting
-//! writers do it one step at a time.
+//! The order of background work. Threads and waiting writers do it one step at a time.
 
 use super::estimates::{estimate_idle, expects_runs};
 use super::flush::flush_pending;
@@ -11,7 +10,7 @@ use super::scheduler::{Caller, compact_once};
 use super::space::{seal_expired, seal_for_space};
 use crate::error::Result;
 use crate::store::{Core, ttl};
-use crate::sync::std_try_lock;
+use crate::workers::Task;
 
 /// Does one piece of background work. Returns whether there was any.
 pub(crate) fn step(core: &Core) -> Result<bool> {
@@ -24,15 +23,14 @@ pub(crate) fn step(core: &Core) -> Result<bool> {
     Ok(flush_step(core)? || compact_step(core, Caller::Program)?)
 }
 
-/// The same on a background thread. Only one of them flushes a store at a time, and the others go on to
-/// compact, if they `may_compact`.
-pub(super) fn step_in_background(core: &Core, may_compact: bool) -> Result<bool> {
-    if let Some(_turn) = std_try_lock(&core.locks.flush_turn)
-        && flush_step(core)?
-    {
-        return Ok(true);
-    }
-    Ok(may_compact && compact_step(core, Caller::Background)?)
+/// Does a task of the queue. Returns whether there was any work.
+pub(super) fn run_task(core: &Core, task: Task) -> bool {
+    let done = match task {
+        Task::Flush(_) => flush_step(core),
+        Task::Compaction(_) => compact_step(core, Caller::Background),
+    };
+    // A failure was reported. The work is repeated later, for example when a full disk has space again.
+    done.unwrap_or(false)
 }
 
 /// Does one piece of the work that writers may wait for: prepares the next log segment if necessary, and

@@ -3,22 +3,22 @@
 use super::admission::renew_allowance;
 use super::purge::is_purged;
 use super::scrub::scrub_step;
-use super::steps::step_in_background;
+use super::steps::run_task;
 use crate::error::{Error, Result};
 use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::workers::{Signal, Workers, stand_in};
-use crate::write::committer::Committer;
+use crate::workers::{Queue, Task, stand_in};
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, Once};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often a background thread polls for work that no write wakes it for: expired entries, files that
 /// readers released, and deletes in a keyspace that has gone idle. Each poll that finds nothing doubles the
 /// interval, up to `LOOK_AT_REST`, unless a keyspace has a time to live.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOK_AT_REST: Duration = Duration::from_secs(8);
 
 /// The nice value of background threads, which gives readers and writers priority. With a higher one, flushes
@@ -53,11 +53,11 @@ impl Threads {
 
     fn start_first(&self, core: &Arc<Core>) -> Result<()> {
         let others = Arc::new(Once::new());
-        for number in 0..core.committer.workers.threads.min(AT_THE_START) {
+        for _ in 0..core.committer.workers.threads.min(AT_THE_START) {
             let (all, others) = (self.clone(), others.clone());
             self.spawn(core, "esker-background", move |core| {
                 core.store.env.lower_priority(NICENESS);
-                run(core, number, || others.call_once(|| all.start_others(core)));
+                run(core, || others.call_once(|| all.start_others(core)));
             })?;
         }
         self.spawn(core, "esker-sync", |core| core.committer.run_sync_thread(|| renew_allowance(core)))
@@ -65,8 +65,8 @@ impl Threads {
 
     /// They inherit the priority of the calling thread.
     fn start_others(&self, core: &Arc<Core>) {
-        for number in AT_THE_START..core.committer.workers.threads {
-            if self.spawn(core, "esker-background", move |core| run(core, number, || {})).is_err() {
+        for _ in AT_THE_START..core.committer.workers.threads {
+            if self.spawn(core, "esker-background", move |core| run(core, || {})).is_err() {
                 break;
             }
         }
@@ -92,7 +92,7 @@ impl Threads {
         work: impl FnOnce(&Arc<Core>) + Send + 'static,
     ) -> Result<()> {
         let own = core.clone();
-        let thread = core.store.env.spawn(name, Box::new(move || supervise(&own.committer, || work(&own))));
+        let thread = core.store.env.spawn(name, Box::new(move || supervise(&own, || work(&own))));
         std_lock(&self.0)
             .push(thread.map_err(|error| Error::io(&core.store.dir, "start a thread for", error))?);
         Ok(())
@@ -111,73 +111,74 @@ impl Threads {
     }
 }
 
-/// Runs the `body` of a background thread, then wakes all threads that wait for its work. A panic, most
-/// likely in a table format, makes the store read-only.
-fn supervise(committer: &Committer, body: impl FnOnce()) {
-    if let Err(panic) = catch_unwind(AssertUnwindSafe(body)) {
-        committer.fail(&Error::panicked("background work", &*panic));
-    }
-    committer.backpressure.progress.signal();
-    committer.notify_done();
+/// Runs the `body` of a background thread, then wakes all threads that wait for its work.
+fn supervise(core: &Core, body: impl FnOnce()) {
+    catch_panic(core, body);
+    wake_waiters(core);
 }
 
-/// The body of the background thread with this number.
-fn run(core: &Arc<Core>, number: usize, after_work: impl Fn()) {
-    let workers = &core.committer.workers;
-    let step = |core: &Core| {
-        let has_worked = step_of(core, number);
+/// A panic in `work`, most likely in a table format, makes the store read-only.
+pub(super) fn catch_panic<T>(core: &Core, work: impl FnOnce() -> T) -> Option<T> {
+    let fail = |panic: Box<dyn Any + Send>| {
+        core.committer.fail(&Error::panicked("background work", &*panic));
+        wake_waiters(core);
+    };
+    catch_unwind(AssertUnwindSafe(work)).map_err(fail).ok()
+}
+
+fn wake_waiters(core: &Core) {
+    core.committer.backpressure.progress.signal();
+    core.committer.notify_done();
+}
+
+/// The body of a background thread of one store.
+fn run(core: &Arc<Core>, after_work: impl Fn()) {
+    let step = |task| {
+        let has_worked = catch_panic(core, || run_task(core, task)).unwrap_or(false);
         if has_worked {
             after_work();
         }
-        has_worked
+        Some((core.clone(), has_worked))
     };
-    serve(workers, &workers.work, || vec![core.clone()], step, is_timed);
+    serve(&core.committer.workers.queue, || vec![core.clone()], step);
 }
 
-/// Does one piece of work on the thread with this number. Returns whether there was any.
-pub(super) fn step_of(core: &Core, number: usize) -> bool {
-    let may_compact = number > 0 || !core.committer.workers.keep_one_for_flushes();
-    // A failure was reported. The work is repeated later, for example when a full disk has space again.
-    step_in_background(core, may_compact).unwrap_or(false)
-}
-
-/// Calls `step` for each of the `stores` in turn whenever `work` is signalled, until the workers are stopped.
-/// It also looks from time to time, and often while any store `is_timed`.
+/// Takes tasks until the queue is stopped, and queues all `stores` from time to time. `step` runs a task. It
+/// returns its store, unless that is gone, and whether there was any work.
 pub(super) fn serve(
-    workers: &Workers,
-    work: &Signal,
+    queue: &Queue,
     stores: impl Fn() -> Vec<Arc<Core>>,
-    step: impl Fn(&Core) -> bool,
-    is_timed: impl Fn(&Core) -> bool,
+    step: impl Fn(Task) -> Option<(Arc<Core>, bool)>,
 ) {
-    let (mut look, mut seen) = (LOOK_EVERY, 0);
-    while !workers.are_stopped() {
-        work.wait(seen, Some(look));
-        let must_look = work.count() != seen || stores().iter().any(|core| is_timed(core));
-        look = if must_look { LOOK_EVERY } else { (look * 2).min(LOOK_AT_REST) };
-        loop {
-            seen = work.count();
-            if workers.are_stopped() {
-                return;
-            }
-            let mut has_worked = false;
-            for core in stores() {
-                has_worked |= step(&core);
-                if workers.are_shared && stand_in::was_called() {
-                    return workers.wake();
-                }
-            }
-            if !has_worked {
-                break;
-            }
-            look = LOOK_EVERY;
+    queue.add_thread();
+    let (mut look, mut looked_at) = (LOOK_EVERY, Instant::now());
+    while !queue.is_stopped() && !stand_in::was_called() {
+        if looked_at.elapsed() >= look {
+            let stores = stores();
+            stores.iter().for_each(|core| core.committer.workers.wake());
+            look = if stores.iter().any(|core| is_timed(core)) {
+                LOOK_EVERY
+            } else {
+                (look * 2).min(LOOK_AT_REST)
+            };
+            looked_at = Instant::now();
         }
+        let Some(task) = queue.take(look.saturating_sub(looked_at.elapsed())) else { continue };
+        if let Some((core, has_worked)) = step(task) {
+            if has_worked {
+                core.committer.workers.wake();
+            }
+            if has_worked || is_timed(&core) {
+                look = LOOK_EVERY;
+            }
+        }
+        queue.finish(task, stand_in::was_called());
     }
 }
 
 /// Whether work may become due without a write. Nothing wakes a thread when entries expire, or when a full
 /// disk has space again.
-pub(super) fn is_timed(core: &Core) -> bool {
+fn is_timed(core: &Core) -> bool {
     let expires = |one: &Arc<KeyspaceState>| one.ttl_buckets.has_ttl() || is_purged(one);
     core.store.health.is_short() || core.store.disk.is_full() || core.all_keyspaces().iter().any(expires)
 }

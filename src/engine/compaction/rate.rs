@@ -2,6 +2,7 @@
 
 use crate::fork::Origin;
 use crate::sync::std_lock;
+use crate::workers::Counted;
 use crate::{Error, Result};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -37,17 +38,8 @@ struct Shared {
     bytes_per_second: AtomicU64,
     /// When the limit allows all bytes so far.
     paid_at: Mutex<Option<Instant>>,
-    /// The number of [`Turn`]s.
+    /// The compactions that run beside the threads of a pool.
     turns: AtomicUsize,
-}
-
-/// Counts a compaction that runs beside the threads of a pool, until it is dropped.
-pub(crate) struct Turn<'a>(&'a AtomicUsize);
-
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Relaxed);
-    }
 }
 
 impl RateLimit {
@@ -88,9 +80,8 @@ impl RateLimit {
     }
 
     /// `None` if `most` compactions have a turn already.
-    pub(crate) fn take_turn(&self, most: usize) -> Option<Turn<'_>> {
-        let taken = self.0.turns.try_update(Relaxed, Relaxed, |turns| (turns < most).then_some(turns + 1));
-        taken.ok().map(|_| Turn(&self.0.turns))
+    pub(crate) fn take_turn(&self, most: usize) -> Option<Counted<'_>> {
+        Counted::below(&self.0.turns, most)
     }
 
     /// Counts `bytes`, and waits until they are allowed, or the work `is_urgent`. Calls `meanwhile` between

@@ -16,8 +16,8 @@ use esker_table::Fragments;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A compaction checks in after this many steps. A step is an entry or a block.
-const STEPS_A_CHECK: u32 = 64;
+/// A compaction checks in after this many items. An item is an entry or a block.
+const ITEMS_A_CHECK: u32 = 64;
 
 /// A compaction takes about this many samples of its keys.
 const SAMPLES: u64 = 64;
@@ -90,20 +90,20 @@ impl<'a> Subcompaction<'a> {
     ) -> Result<(Report, Vec<Vec<u8>>)> {
         let mut merging = InputMerger::new(self.readers()?);
         let spacing = self.compaction.tables().map(|table| table.entries).sum::<u64>() / SAMPLES;
-        let (mut samples, mut blocks_copied, mut steps, mut paid) = (Vec::new(), 0, 0u32, 0);
+        let (mut samples, mut blocks_copied, mut items, mut paid) = (Vec::new(), 0, 0u32, 0);
         while let Some(top) = merging.top()
             && self.has(top.key())
         {
-            // The value of a pointer may be moved, and that takes as long as many other steps.
+            // The value of a pointer may be moved, and that takes as long as many other items.
             let is_long = self.values.is_some() && is_pointer(top.trailer());
-            if is_long || steps.is_multiple_of(STEPS_A_CHECK) {
-                check_in(self.context, if is_long { 0 } else { steps })?;
+            if is_long || items.is_multiple_of(ITEMS_A_CHECK) {
+                check_in(self.context, if is_long { 0 } else { items })?;
                 self.keep_rate(outputs, &mut paid)?;
                 if collapse.fate().read >= samples.len() as u64 * spacing {
                     samples.push(top.key().to_vec());
                 }
             }
-            steps = steps.wrapping_add(1);
+            items = items.wrapping_add(1);
             match top.offered().map(|(block, _)| self.has(&block.last_key)) {
                 None => {
                     collapse.push(top.key(), top.trailer(), top.value(), outputs)?;
@@ -181,14 +181,13 @@ fn copy_block(
     Ok(true)
 }
 
-/// Fails if the compaction should stop. Every [`STEPS_A_CHECK`] steps, also calls [`JobContext::between`]. A
-/// step is an entry or a block.
-pub(super) fn check_in(context: &JobContext<'_>, steps: u32) -> Result<()> {
+/// Fails if the compaction should stop. Every [`ITEMS_A_CHECK`] items, also calls [`JobContext::between`].
+pub(super) fn check_in(context: &JobContext<'_>, items: u32) -> Result<()> {
     if context.stop.load(Ordering::Acquire) {
         return Err(Error::Closed);
     }
     match context.between {
-        Some(between) if steps.is_multiple_of(STEPS_A_CHECK) => between(),
+        Some(between) if items.is_multiple_of(ITEMS_A_CHECK) => between(),
         _ => Ok(()),
     }
 }

@@ -101,8 +101,6 @@ pub(crate) struct Locks {
     surveys: Surveys,
     /// Held while a thread reads tables for estimates or for a prefix filter. One at a time is enough.
     pub(crate) counting: Mutex<()>,
-    /// Held by the background thread that flushes.
-    pub(crate) flush_turn: Mutex<()>,
     /// Shared by the threads of a pool while they work on the store. They do not begin once it has left the
     /// pool.
     pub(crate) serving: RwLock<()>,

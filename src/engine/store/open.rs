@@ -210,7 +210,7 @@ fn assemble(
     };
     let keyspaces: Arc<Keyspaces> = Arc::default();
     let store = context(&settings, dir, set, metrics, disk);
-    let committer = Arc::new(committer(&settings, store, segment, &keyspaces, recovered.last_seqno)?);
+    let committer = Arc::new(committer(&settings, id, store, segment, &keyspaces, recovered.last_seqno)?);
     committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
     recovered.hand_over(&committer, &keyspaces);
     let (lock, reader) = match access {
@@ -274,6 +274,7 @@ fn context(
 /// such segment.
 fn committer(
     settings: &Settings,
+    id: u64,
     store: Arc<StoreContext>,
     segment: Option<wal::Segment>,
     keyspaces: &Arc<Keyspaces>,
@@ -281,9 +282,10 @@ fn committer(
 ) -> Result<Committer> {
     let older_segments = older_segments(&*store.env, &store.dir, segment.as_ref())?;
     let threads = if settings.read_only { 0 } else { settings.threads() };
-    let shared =
-        settings.shared.as_ref().filter(|_| !settings.read_only).map(|shared| shared.workers.clone());
-    let workers = shared.unwrap_or_else(|| Arc::new(Workers::new(store.env.background(), threads)));
+    let workers = Arc::new(match &settings.shared {
+        Some(shared) if !settings.read_only => shared.workers.shared_with(id),
+        _ => Workers::new(store.env.background(), threads),
+    });
     let log = Log::new(segment, older_segments, settings.log_io());
     Ok(Committer::new(store, keyspaces.clone(), workers, settings.limits(), log, last_seqno))
 }

@@ -157,7 +157,7 @@ impl Settings {
         self.keyspace_options.values().chain([&self.keyspace_defaults]).try_for_each(KeyspaceOptions::check)
     }
 
-    /// The number of background threads, including the one that is kept for flushes.
+    /// The number of background threads, including the one that compactions leave to flushes.
     pub(crate) fn threads(&self) -> usize {
         self.background_threads.unwrap_or_else(|| {
             // This respects the affinity of the process, and the quota of its cgroup.

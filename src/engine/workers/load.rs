@@ -12,7 +12,7 @@ pub(crate) enum Lane {
 /// See the head of this file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// All background threads. If there are several, one begins no compaction.
+    /// All background threads. If there are several, compactions leave one to flushes.
     pub(super) threads: usize,
     in_l0: usize,
     deeper: usize,

@@ -3,6 +3,7 @@
 mod awaited;
 mod fetchers;
 mod load;
+mod queue;
 mod side_by_side;
 mod signal;
 pub(crate) mod stand_in;
@@ -10,17 +11,20 @@ pub(crate) mod stand_in;
 pub(crate) use awaited::Awaited;
 pub(crate) use fetchers::Fetchers;
 pub(crate) use load::{Lane, Load};
+pub(crate) use queue::{Queue, Task};
 pub(crate) use side_by_side::{run_parts, side_by_side};
 pub(crate) use signal::Signal;
 
 use crate::fs::Background;
 use crate::sync::std_lock;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 /// See the head of this file.
 #[derive(Debug)]
 pub(crate) struct Workers {
+    /// The number of the store in the queue.
+    pub(crate) store: u64,
     /// The threads for flushes and compactions. 0 if the store is read-only or [`Background::Stepped`].
     pub(crate) threads: usize,
     /// Whether stalled writers must do background work themselves.
@@ -28,18 +32,17 @@ pub(crate) struct Workers {
     /// Whether the threads belong to a pool, and outlive the store.
     pub(crate) are_shared: bool,
     cores: usize,
-    /// The threads of compactions that have turned to a flush.
+    /// The threads of compactions that wait for a flush.
     aside: AtomicUsize,
     /// How many threads a flush needs to keep up with the writers.
     flush_demand: AtomicUsize,
     /// The threads of the program that wait for a flush.
     awaiting: AtomicUsize,
-    load: Mutex<Load>,
-    /// Says that there may be a flush or a compaction to do.
-    pub(crate) work: Signal,
+    /// The stores of a pool share the rest.
+    load: Arc<Mutex<Load>>,
+    pub(crate) queue: Arc<Queue>,
     /// Says that a store of a pool has submitted writes. Any other store has a thread of its own for them.
-    pub(crate) syncs: Signal,
-    are_stopped: AtomicBool,
+    pub(crate) syncs: Arc<Signal>,
 }
 
 /// The threads of one compaction.
@@ -55,22 +58,25 @@ impl Drop for Taken<'_> {
     }
 }
 
-/// Counts threads until it is dropped.
-pub(crate) struct Counted<'a> {
-    count: &'a AtomicUsize,
-    pub(crate) threads: usize,
-}
+/// Counts a thread until it is dropped.
+pub(crate) struct Counted<'a>(&'a AtomicUsize);
 
 impl Counted<'_> {
-    pub(crate) fn new(count: &AtomicUsize, threads: usize) -> Counted<'_> {
-        count.fetch_add(threads, Ordering::Relaxed);
-        Counted { count, threads }
+    pub(crate) fn new(count: &AtomicUsize) -> Counted<'_> {
+        count.fetch_add(1, Ordering::Relaxed);
+        Counted(count)
+    }
+
+    /// `None` if the count has reached `most`.
+    pub(crate) fn below(count: &AtomicUsize, most: usize) -> Option<Counted<'_>> {
+        let add = |now| (now < most).then_some(now + 1);
+        count.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok().map(|_| Counted(count))
     }
 }
 
 impl Drop for Counted<'_> {
     fn drop(&mut self) {
-        self.count.fetch_sub(self.threads, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -79,6 +85,7 @@ impl Workers {
     pub(crate) fn new(background: Background, threads: usize) -> Workers {
         let stepped = background == Background::Stepped;
         Workers {
+            store: 0,
             threads: if stepped { 0 } else { threads },
             stepped,
             are_shared: false,
@@ -91,16 +98,25 @@ impl Workers {
             aside: AtomicUsize::new(0),
             flush_demand: AtomicUsize::new(1),
             awaiting: AtomicUsize::new(0),
-            load: Mutex::new(Load::new(threads)),
-            work: Signal::default(),
-            syncs: Signal::default(),
-            are_stopped: AtomicBool::new(false),
+            load: Arc::new(Mutex::new(Load::new(threads))),
+            queue: Arc::default(),
+            syncs: Arc::default(),
         }
     }
 
-    /// The same for a pool.
-    pub(crate) fn shared(threads: usize) -> Workers {
-        Workers { are_shared: true, ..Workers::new(Background::Threads, threads) }
+    /// These threads of a pool, for the store with this number.
+    pub(crate) fn shared_with(&self, store: u64) -> Workers {
+        Workers {
+            store,
+            are_shared: true,
+            aside: AtomicUsize::new(0),
+            flush_demand: AtomicUsize::new(1),
+            awaiting: AtomicUsize::new(0),
+            load: self.load.clone(),
+            queue: self.queue.clone(),
+            syncs: self.syncs.clone(),
+            ..*self
+        }
     }
 
     /// What the compactions are using now.
@@ -119,17 +135,15 @@ impl Workers {
         self.load().busy() < self.cores_for_compactions()
     }
 
-    /// Whether one thread begins no compaction. Those may hang in a hook or a sync, or serve another store.
+    /// Whether compactions leave a thread to flushes.
     pub(crate) fn keep_one_for_flushes(&self) -> bool {
         self.threads > 1
     }
 
-    /// Counts a thread of a compaction as one that flushes, until the result is dropped. `None` if a flush
-    /// has a core without it.
+    /// Counts a thread of a compaction as one that leaves its core to a flush, until the result is dropped.
+    /// `None` if the flush has a core without it.
     pub(crate) fn step_aside(&self) -> Option<Counted<'_>> {
-        let is_crowded = self.load().busy()
-            >= self.cores_for_compactions().saturating_add(self.aside.load(Ordering::Relaxed));
-        is_crowded.then(|| Counted::new(&self.aside, 1))
+        Counted::below(&self.aside, (self.load().busy() + 1).saturating_sub(self.cores_for_compactions()))
     }
 
     /// How many threads the next flush has.
@@ -141,7 +155,7 @@ impl Workers {
 
     /// Lets flushes take all cores, until the result is dropped.
     pub(crate) fn await_flush(&self) -> Counted<'_> {
-        Counted::new(&self.awaiting, 1)
+        Counted::new(&self.awaiting)
     }
 
     /// Takes note that writers have added `written` bytes to memtables during a flush of `flushed` bytes.
@@ -162,21 +176,20 @@ impl Workers {
         Taken { workers: self, lane, threads: std_lock(&self.load).take(lane, wanted, expects_runs) }
     }
 
-    /// Tells the threads that there may be work.
+    /// Tells the threads that the store may have work.
     pub(crate) fn wake(&self) {
-        self.work.signal();
+        self.queue.push(self.store);
     }
 
     /// Ends the threads. Each finishes its current piece of work first.
     pub(crate) fn stop(&self) {
-        self.are_stopped.store(true, Ordering::Release);
-        self.work.signal();
+        self.queue.stop();
         self.syncs.signal();
     }
 
     /// Whether the threads must end.
     pub(crate) fn are_stopped(&self) -> bool {
-        self.are_stopped.load(Ordering::Acquire)
+        self.queue.is_stopped()
     }
 }
 

@@ -75,8 +75,8 @@ impl Committer {
         result
     }
 
-    /// Fulfils pending requests in a store without threads of its own ([`Background::Stepped`]). Returns
-    /// whether there were any.
+    /// Fulfils pending requests in a store without threads of its own: one in a pool, or
+    /// [`Background::Stepped`]. Returns whether there were any.
     pub(crate) fn serve_requests(&self) -> Result<bool> {
         self.sync_if_due();
         let (wanted, owes_calls) = {
