@@ -17,7 +17,8 @@ struct Sample {
 }
 
 static SAMPLE: LazyLock<Sample> = LazyLock::new(|| {
-    let file = include_bytes!("../../golden/adopted-v5/000009.sst").to_vec();
+    // It has only long values, so its index lists all that was written.
+    let file = include_bytes!("../../golden/adopted-v5/000012.sst").to_vec();
     let footer = Footer::decode(&file[file.len() - FOOTER_LEN..], file.len() as u64).expect("it is intact");
     let entries = entries_of(&file).expect("it is intact");
     Sample { file, footer, entries }
