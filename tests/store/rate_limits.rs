@@ -4,6 +4,7 @@
 use super::{key, noise};
 use esker::env::Background;
 use esker::memory::{Pool, RateLimit};
+use esker::stats::Event;
 use esker::testing::SimEnv;
 use esker::{Builder, Db, Error};
 use std::sync::Arc;
@@ -71,6 +72,41 @@ fn a_manual_one_goes_on_after_a_pause_and_ends_with_a_close() {
         db.clone().close().unwrap();
         assert!(matches!(manual.join().unwrap(), Err(Error::Closed)));
     });
+}
+
+/// Closes a brief run that has compactions due, with so many bytes of the disk left. Sets a limit if the close
+/// begins a compaction, and returns whether it did.
+fn close_begins_compaction(free: u64) -> bool {
+    let env = SimEnv::new().with_background(Background::Threads);
+    let limit = RateLimit::new(SLOW).unwrap();
+    let (its_limit, closing) = (limit.clone(), std::thread::current().id());
+    let listener = move |event: &Event| {
+        if matches!(event, Event::CompactionBegin { .. }) && std::thread::current().id() == closing {
+            its_limit.set(Some(SLOW)).unwrap();
+        }
+    };
+    let builder = Db::builder().env(Arc::new(env.clone())).compaction_rate(&limit);
+    let db = builder.clone().open("/db").unwrap();
+    db.pause_compaction().unwrap();
+    for run in 0..8 {
+        (0..1000).for_each(|row| db.put(key(run * 1000 + row), noise(row, 4000)).unwrap());
+        db.flush().unwrap();
+    }
+    db.close().unwrap();
+    let db = builder.listener(Arc::new(listener)).open("/db").unwrap();
+    db.put("brief", "").unwrap();
+    env.set_capacity(Some(env.used_space() + free));
+    let began = Instant::now();
+    limit.set(None).and_then(|()| db.close()).unwrap();
+    assert!(began.elapsed() < Duration::from_secs(240), "half of what the limit would take");
+    limit.get().is_some()
+}
+
+#[test]
+fn a_close_waits_neither_for_a_new_limit_nor_for_slices() {
+    // A background thread may be quicker than the close.
+    assert!((0..10).any(|_| close_begins_compaction(1 << 30)));
+    assert!(!close_begins_compaction(4 << 20));
 }
 
 #[test]

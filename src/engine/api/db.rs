@@ -319,7 +319,7 @@ impl Db {
     /// A close abandons running compactions. But if the store was written to and is closed within 30 seconds
     /// of its opening, it first does some that are due: 64 MiB of them, and one more of up to 2 GiB.
     /// Otherwise a program that always runs briefly would never compact.
-    /// [`pause_compaction`](Db::pause_compaction) or a rate limit prevents that.
+    /// [`pause_compaction`](Db::pause_compaction), a rate limit or a nearly full disk prevents that.
     ///
     /// # Errors
     /// `Io` if the log could not be synced, a table could not be written, or the disk is still full.

@@ -33,6 +33,7 @@ pub(crate) fn catch_up_before_close(core: &Core) {
     if !is_brief || !may_compact || core.committer.visible() == last_seqno {
         return;
     }
+    core.locks.is_catching_up.store(true, Ordering::Relaxed);
     let mut keyspaces = Vec::from_iter(
         core.all_keyspaces().into_iter().filter_map(|one| Some((due(core, &one)?.score, one))),
     );
@@ -68,9 +69,14 @@ fn due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Option<compaction::Pick> {
     {
         return None;
     }
+    let space = core.space();
     let pick = with_pick_context(core, keyspace, |version, context| {
         let has_room_for = &|compaction: &Compaction| {
-            compaction.bytes() + compaction.moved_bytes() <= LARGEST && (context.has_room_for)(compaction)
+            // In slices, it would take many times as long.
+            let bytes = compaction.bytes() + compaction.moved_bytes();
+            bytes <= LARGEST
+                && space.is_none_or(|space| space.is_enough_for(bytes))
+                && (context.has_room_for)(compaction)
         };
         compaction::pick(version, &PickContext { expects_runs: false, has_room_for, ..context.clone() })
     });

@@ -25,10 +25,11 @@ pub(super) fn check(keyspace: &KeyspaceState) -> Result<()> {
     }
 }
 
-/// Whether somebody waits for a claim of the keyspace, or for space.
+/// Whether somebody waits for a claim of the keyspace, for space, or for the close.
 pub(super) fn is_urgent(core: &Core, keyspace: &KeyspaceState) -> bool {
     (keyspace.claims.are_wanted() && keyspace.backlog.debt().slows_writers())
         || core.store.disk.is_at(Work::Freeing)
+        || core.locks.is_catching_up.load(Ordering::Relaxed)
 }
 
 /// Takes the result of a step, which says whether more may follow. After an interrupt, more does.

@@ -105,6 +105,8 @@ pub(crate) struct Locks {
     /// pool.
     pub(crate) serving: RwLock<()>,
     pub(crate) has_left: AtomicBool,
+    /// Whether a close is doing compactions. A rate limit that is set meanwhile must not hold it up.
+    pub(crate) is_catching_up: AtomicBool,
 }
 
 impl Core {
