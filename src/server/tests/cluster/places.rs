@@ -168,6 +168,10 @@ fn nodes_with_the_same_join_form_a_cluster() {
 #[test]
 fn a_node_that_joined_by_mistake_gets_no_part_of_the_ring() {
     let mut cluster = Cluster::start(4);
+    // A member whose gossip has not arrived yet is shown as down, although nobody has declared it so.
+    for node in &mut cluster.nodes {
+        node.until("hear all", |node| info(node, "cluster_nodes_down").as_deref() == Some("0"));
+    }
     let mut trial = cluster.nodes.pop().unwrap();
     trial.kill();
     cluster.nodes[0].until("see one down", |node| info(node, "cluster_nodes_down").as_deref() == Some("1"));
