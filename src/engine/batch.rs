@@ -231,6 +231,11 @@ impl WriteBatch {
         Ok(self.ops())
     }
 
+    /// The operations that are in memory, as the log has them.
+    pub(crate) fn encoded(&self) -> &[u8] {
+        &self.ops
+    }
+
     pub(super) fn ops(&self) -> Ops<'_> {
         let ops = Ops::Encoded { bytes: &self.ops, count: self.count, has_open_end: self.has_open_end };
         // A batch with one operation is written like a single operation.

@@ -25,6 +25,12 @@ const DISK_FULL: &str = "the disk is full";
 /// The same for a store that lacks descriptors or memory.
 const PROCESS_SHORT: &str = "the process lacks descriptors or memory";
 
+/// The reason of a store that the program has opened read-only.
+pub(crate) const OPENED_READ_ONLY: &str = "it was opened read-only";
+
+/// How the message of a reader ends whose store was replaced.
+pub(crate) const OPEN_AGAIN: &str = "; open it again";
+
 /// The directory of the most recent `Error::Locked`, and the holder of that lock. The error has no field for
 /// the holder, so `Display` looks it up here.
 static LOCKED_BY: Mutex<Option<(PathBuf, String)>> = Mutex::new(None);
@@ -341,7 +347,7 @@ impl Error {
     pub(crate) fn replaced(dir: &Path) -> Error {
         Error::invalid(
             "catch_up",
-            format!("the store in {} was repaired or replaced; open it again", dir.display()),
+            format!("the store in {} was repaired or replaced{OPEN_AGAIN}", dir.display()),
         )
     }
 

@@ -3,6 +3,7 @@
 // A build for loom leaves out the other tests, which would take most of its time. Their helpers remain.
 #![cfg_attr(loom, allow(dead_code, unused_imports))]
 
+mod advice;
 mod background;
 mod batch;
 mod compaction;
@@ -62,6 +63,7 @@ pub mod tools;
 #[doc(hidden)]
 pub mod layers;
 
+pub use advice::Advice;
 pub use api::{Builder, Db, IngestWriter, Keyspace, Snapshot};
 pub use batch::WriteBatch;
 pub use error::{Error, Result};

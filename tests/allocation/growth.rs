@@ -207,9 +207,9 @@ const IN_A_TRANSACTION: &[(&str, Operation)] = &[
     ("lock and prefix", |job, i| job.tx.as_ref().unwrap().lock(key(i)).and(job.end(&key(i), true)).map(drop)),
     ("lock and pop", |job, i| job.tx.as_ref().unwrap().lock(key(i)).and(job.pop(true, i))),
     ("pop, roll back and pop", |job, i| {
-        job.tx.as_mut().unwrap().set_savepoint();
+        job.tx.as_ref().unwrap().set_savepoint();
         job.pop(true, i).and(job.end(b"k", true))?;
-        job.tx.as_mut().unwrap().rollback_to_savepoint().and(job.pop(true, i))
+        job.tx.as_ref().unwrap().rollback_to_savepoint().and(job.pop(true, i))
     }),
     ("delete ranges during a scan", |job, i| {
         let tx = job.tx.as_ref().unwrap();

@@ -42,7 +42,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine",
-        "entry fork hook job metrics sorted sync < error expiry lock_order operator pin < event fs memtable options < encryption < record \
+        "entry fork hook job metrics sorted sync < error expiry lock_order operator pin < advice event fs memtable options < encryption < record \
          workers < key_file manifest wal < batch space < context image scrub tables < salvage < value_tables < read < compaction \
          < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
          changes maintenance tools transaction < layers scope < typed",
@@ -50,7 +50,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/api",
         "handle new_runs stats < keyspace spilled < fetch hidden_writes ingest large snapshot writes < \
-         db table_files < builder definitions ingest_batch ingest_files < in_memory reader",
+         db table_files < builder definitions ingest_batch ingest_files < batch_bytes in_memory reader",
     ),
     (
         "src/engine/background",
@@ -139,11 +139,11 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     ("src/engine/tools/repair", "knowledge < rebuild records report < log"),
     ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),
-    ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes ingest"),
+    ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes fetch ingest"),
     ("src/engine/value_tables", "repair < reader writer < moves"),
     ("src/engine/wal", "follow replay segment"),
     ("src/engine/watches", "queue < prefixes"),
-    ("src/engine/workers", "awaited fetchers load queue side_by_side signal stand_in"),
+    ("src/engine/workers", "awaited fetchers load queue side_by_side signal stand_in syncs"),
     (
         "src/engine/write",
         "hidden limits log options publish_queue schedule < commit_state < backpressure < committer < in_place < failures group_commit \

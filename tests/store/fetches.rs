@@ -2,7 +2,7 @@
 
 use crate::{noise, ordered_key as key};
 use esker::options::{ByLevel, TableIo};
-use esker::{Db, Error, KeyspaceOptions};
+use esker::{Db, Error, KeyspaceOptions, Typed};
 use esker_tests::block_on;
 use std::path::Path;
 
@@ -42,6 +42,21 @@ fn an_awaited_fetch_has_the_value_of_its_call_even_after_the_close() {
             }
         }
     }
+}
+
+#[test]
+fn a_typed_fetch_decodes_what_it_has_waited_for() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = reopened(dir.path(), "dict", TableIo::Pread);
+    let (rows, snapshot) = (Typed::<u64, Vec<u8>>::assume(db.keyspace("default").unwrap()), db.snapshot());
+    let cold = rows.fetch(7);
+    assert!(cold.if_ready().is_none());
+    rows.delete(7).unwrap();
+    assert!(matches!(rows.fetch(7).if_ready(), Some(Ok(None))));
+    assert_eq!(block_on(cold).unwrap(), Some(value(7)));
+    assert_eq!(block_on(snapshot.keyspace(&rows).fetch(7)).unwrap(), Some(value(7)));
+    let misread = block_on(Typed::<u64, u32>::assume(rows.raw().clone()).fetch(8));
+    assert!(matches!(misread, Err(Error::Undecodable { key: named, .. }) if named == key(8)));
 }
 
 #[test]

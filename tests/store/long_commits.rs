@@ -132,7 +132,7 @@ fn a_large_transaction_reads_its_writes_and_commits_beside_a_writer() {
     let other = db.create_keyspace("other", KeyspaceOptions::new()).unwrap();
     db.put([0xff; 3], "deleted").unwrap();
     let mut feed = db.changes(db.keep_changes("feed").unwrap()).unwrap().only(&db, "").unwrap();
-    let (before, mut tx) = (db.snapshot(), db.begin());
+    let (before, tx) = (db.snapshot(), db.begin());
     tx.delete_range(..).unwrap();
     scattered(30_000).for_each(|i| tx.put(key(i), key(i).repeat(12)).unwrap());
     tx.set_savepoint();
@@ -203,7 +203,7 @@ fn a_transaction_that_conflicts_with_itself_lets_others_write() {
 fn a_transaction_of_many_spills_reads_them_and_rolls_back_into_them() {
     let env = SimEnv::new();
     let db = small(&env);
-    let mut tx = db.begin();
+    let tx = db.begin();
     for i in 0..110 {
         if i == 20 {
             tx.set_savepoint();

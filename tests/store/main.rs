@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod adopted_segments;
+mod advice;
 mod at_once;
 mod backup;
+mod batch_bytes;
 mod bypass;
 mod changes;
 mod checkpoints;
@@ -28,6 +30,7 @@ mod in_use;
 mod instants;
 mod keyspaces;
 mod kinds;
+mod lock_waits;
 mod long_commits;
 mod long_values;
 mod many_tables;
@@ -36,11 +39,13 @@ mod operators;
 mod own_formats;
 mod panics;
 mod pinning;
+mod pool_syncs;
 mod queue;
 mod rate_limits;
 mod readers;
 mod renames;
 mod room;
+mod savepoints;
 mod small_disk;
 mod space;
 mod steps;

@@ -74,8 +74,8 @@ fn a_manual_one_goes_on_after_a_pause_and_ends_with_a_close() {
     });
 }
 
-/// Closes a brief run that has compactions due, with so many bytes of the disk left. Sets a limit if the close
-/// begins a compaction, and returns whether it did.
+/// Closes a brief run that has compactions due, with so many bytes of the disk left. Sets a limit if the
+/// close begins a compaction, and returns whether it did.
 fn close_begins_compaction(free: u64) -> bool {
     let env = SimEnv::new().with_background(Background::Threads);
     let limit = RateLimit::new(SLOW).unwrap();

@@ -198,7 +198,7 @@ fn a_submitted_transaction_is_visible_and_unlocked_before_it_is_durable() {
 #[test]
 fn a_released_savepoint_leaves_its_writes_to_the_savepoint_before_it() {
     let db = open(&SimEnv::new());
-    let mut tx = db.begin();
+    let tx = db.begin();
     tx.set_savepoint();
     tx.put("kept", "").and_then(|()| tx.release_savepoint()).unwrap();
     for key in ["outer", "inner"] {

@@ -58,11 +58,26 @@ fn encoded_keys_sort_as_their_values_do() {
     );
     check_order(|random| f64::from_bits(edgy(random)), f64::total_cmp);
     check_order(|random| f32::from_bits(edgy(random) as u32), f32::total_cmp);
+    let maybe = |random: &mut Random| (random.index(3) > 0).then(|| bytes(random));
+    check_order(|random| (maybe(random), Reverse(maybe(random)), maybe(random)), Ord::cmp);
+    check_order(|random| (random.index(3) > 0).then(|| maybe(random)), Ord::cmp);
     check_order(bytes, Ord::cmp);
     check_order(text, Ord::cmp);
     check_order(|random| (bytes(random), bytes(random)), Ord::cmp);
     check_order(|random| (text(random), edgy(random) as i8, random.index(2) == 0), Ord::cmp);
     check_order(|random| ((bytes(random), text(random)), [edgy(random) as u8; 2], bytes(random)), Ord::cmp);
+}
+
+#[test]
+fn an_index_lists_the_rows_without_a_value() {
+    let db = Db::in_memory().unwrap();
+    let by_town = db.typed_keyspace::<(Option<String>, u8), ()>("by-town", KeyspaceOptions::new()).unwrap();
+    for (row, town) in (0..).zip([Some("Oslo"), None, Some(""), None]) {
+        by_town.put((town, row), &()).unwrap();
+    }
+    let rows = |town: Option<&str>| Vec::from_iter(by_town.prefix(town).keys().map(|key| key.unwrap().1));
+    assert_eq!([None, Some(""), Some("Oslo")].map(rows), [vec![1, 3], vec![2], vec![0]]);
+    assert_eq!(by_town.raw().last().unwrap().unwrap().0, b"\x01Oslo\0\0\0"[..]);
 }
 
 type Triple = (Vec<u8>, u8, Vec<u8>);

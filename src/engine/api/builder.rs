@@ -12,6 +12,7 @@ use crate::tables::Cache;
 use esker_table::TableFormat;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The options for opening a store. The defaults suit most stores.
 ///
@@ -103,6 +104,14 @@ impl Builder {
     /// Whether it is an error if the store exists. Default false.
     pub fn error_if_exists(mut self, yes: bool) -> Self {
         self.settings.error_if_exists = yes;
+        self
+    }
+
+    /// Lets the opening wait for up to this time while the store is open elsewhere, before it fails with
+    /// `Locked`. So the runs of a command may overlap. Those that wait get the store in no certain order. By
+    /// default it does not wait.
+    pub fn wait_for_lock(mut self, limit: Duration) -> Self {
+        self.settings.lock_wait = limit;
         self
     }
 

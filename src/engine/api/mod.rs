@@ -21,6 +21,7 @@ mod ingest_batch;
 mod ingest_files;
 
 // These add no public method to `Db` or `Keyspace`.
+mod batch_bytes;
 mod handle;
 mod hidden_writes;
 pub(crate) mod large;
@@ -30,6 +31,7 @@ mod spilled;
 mod stats;
 mod table_files;
 
+pub use batch_bytes::BatchOp;
 pub use builder::Builder;
 pub use db::Db;
 pub(crate) use definitions::check_name;

@@ -15,7 +15,7 @@ use crate::sorted::sort_by_key;
 use crate::store::{Core, Settings, Shared, SharedMemory};
 use crate::sync::std_lock;
 use crate::tables::Cache;
-use crate::workers::{Task, Workers, stand_in};
+use crate::workers::{Fetchers, Task, Workers, stand_in};
 use crate::write::limits::WriteLimits;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ use std::sync::atomic::{
     Ordering::{Relaxed, SeqCst},
 };
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often a writer that waits for flushes looks again.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
@@ -89,8 +89,8 @@ impl Members {
 impl Pool {
     /// Starts a pool. The arguments are those of [`Builder::memory_budget`](crate::Builder::memory_budget)
     /// and [`Builder::background_threads`](crate::Builder::background_threads). A pool starts at least two,
-    /// so that no compaction holds up a flush. One more thread syncs the writes that were
-    /// [submitted](crate::Db::submit).
+    /// so that no compaction holds up a flush. One more thread watches the logs, and starts up to 64
+    /// others that sync them side by side.
     ///
     /// # Errors
     /// `Invalid` if an argument is out of range. `Io` if a thread cannot be started.
@@ -251,17 +251,30 @@ fn start_thread(workers: Arc<Workers>, members: Arc<Members>, niceness: u8) -> s
     LocalEnv.spawn("esker-pool", Box::new(work)).map(drop)
 }
 
-/// Makes the submitted writes of all stores durable, until the pool ends.
+/// Makes the writes of all stores durable, side by side, until the pool ends.
 fn serve_syncs(workers: &Workers, members: &Members) {
+    let (threads, mut looked_at) = (Arc::new(Fetchers::default()), Instant::now());
     while !workers.are_stopped() {
-        let (seen, mut has_worked) = (workers.syncs.count(), false);
-        for core in members.all() {
-            has_worked |= guarded(&core, || core.committer.serve_requests().unwrap_or(false));
+        // Nothing announces that a timed sync is due, or that a full disk has room again.
+        if looked_at.elapsed() >= threads::LOOK_EVERY {
+            looked_at = Instant::now();
+            members.all().iter().for_each(|core| core.committer.workers.wake_syncs());
         }
-        if !has_worked {
-            workers.syncs.wait(seen, Some(threads::LOOK_EVERY));
+        for store in workers.syncs.take(threads::LOOK_EVERY.saturating_sub(looked_at.elapsed())) {
+            match members.get(store).filter(|core| core.committer.has_requests()) {
+                Some(core) => threads.run(&LocalEnv, Box::new(move || sync_step(&core))),
+                None => workers.syncs.finish(store),
+            }
         }
     }
+}
+
+fn sync_step(core: &Core) {
+    let workers = &core.committer.workers;
+    if guarded(core, || core.committer.serve_requests().unwrap_or(false)) {
+        workers.wake_syncs();
+    }
+    workers.syncs.finish(workers.store);
 }
 
 /// Runs a `step` of a store, unless that is leaving the pool. Returns whether there was any work.

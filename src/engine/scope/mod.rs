@@ -42,7 +42,7 @@ pub(crate) mod readable;
 mod scoped;
 pub(crate) mod writable;
 
-pub use crate::api::Fetch;
+pub use crate::api::{BatchOp, Fetch};
 pub use crate::transaction::{TransactionCursor, TransactionRange};
 pub use crate::write::CommitFuture;
 pub use pages::Pages;

@@ -23,7 +23,7 @@ use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, store_id, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
-use crate::error::{Error, Result};
+use crate::error::{Error, OPENED_READ_ONLY, Result};
 use crate::event::Events;
 use crate::fs::filename::{FileName, LOST_AND_FOUND};
 use crate::fs::{DirLock, Env, LockMode, foreign};
@@ -63,7 +63,7 @@ pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> 
         return image.advance(|| load(settings.clone(), dir, true, Access::Image(image.clone())));
     }
     let mode = if settings.read_only { LockMode::Shared } else { LockMode::Exclusive };
-    let lock = directory::lock(env.as_ref(), dir, mode)?;
+    let lock = directory::wait_for_lock(env.as_ref(), dir, mode, settings.lock_wait)?;
     // Another process may have created the store between the first check and the lock.
     let exists = exists || manifest::exists(env.as_ref(), dir)?;
     load(settings, dir, exists, Access::Locked(lock))
@@ -256,8 +256,7 @@ fn context(
     metrics: Arc<Metrics>,
     disk: Arc<Disk>,
 ) -> Arc<StoreContext> {
-    let health =
-        if settings.read_only { Health::read_only("it was opened read-only") } else { Health::writable() };
+    let health = if settings.read_only { Health::read_only(OPENED_READ_ONLY) } else { Health::writable() };
     let (env, events) = (settings.env.clone(), Events::new(settings.listeners.clone()));
     Arc::new(StoreContext {
         env,

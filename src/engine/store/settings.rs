@@ -16,6 +16,7 @@ use crate::write::limits::WriteLimits;
 use esker_table::TableFormat;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The smallest memory budget, in bytes.
 pub const MIN_MEMORY_BUDGET: usize = 1 << 20;
@@ -40,6 +41,7 @@ pub(crate) struct Settings {
     pub(crate) encrypts_existing: bool,
     pub(crate) create_if_missing: bool,
     pub(crate) error_if_exists: bool,
+    pub(crate) lock_wait: Duration,
     pub(crate) allow_other_files: bool,
     pub(crate) keep_changed_options: bool,
     pub(crate) paused: Vec<String>,
@@ -104,6 +106,7 @@ impl Default for Settings {
             encrypts_existing: false,
             create_if_missing: true,
             error_if_exists: false,
+            lock_wait: Duration::ZERO,
             allow_other_files: false,
             keep_changed_options: true,
             paused: Vec::new(),

@@ -108,6 +108,12 @@ struct TransactionState {
 }
 
 impl TransactionState {
+    fn pop_savepoint(&mut self) -> Result<BatchPosition> {
+        self.savepoints
+            .pop()
+            .ok_or_else(|| Error::invalid("savepoint", "there is none; call `set_savepoint` first"))
+    }
+
     /// How far the log must be synced for the writes that the transaction has read. 0 if it need not wait.
     fn read_early(&self) -> Lsn {
         self.view.snapshot.as_ref().map_or(0, |snapshot| snapshot.read_early.load(Ordering::Relaxed))
@@ -257,7 +263,7 @@ impl Transaction {
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// # let db = esker::Db::open(dir.path())?;
-    /// let mut tx = db.begin();
+    /// let tx = db.begin();
     /// tx.put("order/1", "placed")?;
     /// tx.set_savepoint();
     /// tx.put("gift/1", "wrapped")?;
@@ -266,20 +272,23 @@ impl Transaction {
     /// assert!(db.contains_key("order/1")? && !db.contains_key("gift/1")?);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn set_savepoint(&mut self) {
-        let state = exclusive(&mut self.state);
+    pub fn set_savepoint(&self) {
+        let state = &mut *self.state();
         state.savepoints.push(state.writes.batch.end());
     }
 
     /// Undoes the writes since the newest savepoint, and removes that savepoint. Locks stay. Reads since the
     /// savepoint still count for conflicts, because the program may have acted on them.
     ///
+    /// Open ranges and cursors go on, unless they were made after one of those writes. Such a one fails with
+    /// `Invalid` at its next move.
+    ///
     /// # Errors
     /// `Invalid` if there is no savepoint.
-    pub fn rollback_to_savepoint(&mut self) -> Result<()> {
-        let end = self.pop_savepoint()?;
-        let state = exclusive(&mut self.state);
-        state.writes.truncate(end);
+    pub fn rollback_to_savepoint(&self) -> Result<()> {
+        let state = &mut *self.state();
+        let end = state.pop_savepoint()?;
+        state.writes.roll_back(end);
         state.first_logged = state.first_logged.filter(|&first| first < end);
         Ok(())
     }
@@ -292,7 +301,7 @@ impl Transaction {
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// # let db = esker::Db::open(dir.path())?;
-    /// let mut tx = db.begin();
+    /// let tx = db.begin();
     /// tx.set_savepoint();
     /// tx.put("gift/1", "wrapped")?;
     /// tx.release_savepoint()?;
@@ -301,13 +310,8 @@ impl Transaction {
     /// assert!(db.contains_key("gift/1")?);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn release_savepoint(&mut self) -> Result<()> {
-        self.pop_savepoint().map(drop)
-    }
-
-    fn pop_savepoint(&mut self) -> Result<BatchPosition> {
-        let newest = exclusive(&mut self.state).savepoints.pop();
-        newest.ok_or_else(|| Error::invalid("savepoint", "there is none; call `set_savepoint` first"))
+    pub fn release_savepoint(&self) -> Result<()> {
+        self.state().pop_savepoint().map(drop)
     }
 
     /// Writes everything atomically, with the durability in the transaction's options.

@@ -14,7 +14,7 @@ use crate::batch::WriteBatch;
 use crate::batch::{BatchPosition, Op};
 use crate::conflicts::{RangeMap, ReadRange};
 use crate::entry::{Entry, is_operand};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::operator::Operands;
 use crate::read::{self, Bounds, Value};
@@ -53,6 +53,9 @@ pub(super) struct OwnWrites {
     /// read, so only the transaction's own writes and rollbacks can fill them.
     empty: BTreeMap<KeyspaceId, RangeMap<u64>>,
     views: u64,
+    /// Where rollbacks have ended, each with the number of the last view before it. Both ascend: a rollback
+    /// replaces the earlier ones that did not go further.
+    rollbacks: Vec<(u64, BatchPosition)>,
     /// Caches merge results, so that a read applies only the operands added since the last read. For each key
     /// that was read, maps the position of its newest applied operand to the resulting value. The cache stays
     /// valid: the stored value under the operands counts as read, so it cannot change without a conflict.
@@ -98,6 +101,23 @@ impl OwnWrites {
     pub(super) fn view(&mut self) -> OwnView {
         self.views += 1;
         OwnView { end: self.index(), number: self.views }
+    }
+
+    /// Undoes the operations from `end` on, and with them the views that show any.
+    pub(super) fn roll_back(&mut self, end: BatchPosition) {
+        self.rollbacks.truncate(self.rollbacks.partition_point(|&(_, earlier)| earlier < end));
+        self.rollbacks.push((self.views, end));
+        self.truncate(end);
+    }
+
+    /// Fails if a rollback has undone an operation that the view shows.
+    pub(super) fn check(&self, view: OwnView) -> Result<()> {
+        let since = self.rollbacks.partition_point(|&(last_view, _)| last_view < view.number);
+        if self.rollbacks.get(since).is_some_and(|&(_, end)| end < view.end) {
+            let what = "a rollback has undone writes that this range or cursor shows; make a new one";
+            return Err(Error::invalid("savepoint", what));
+        }
+        Ok(())
     }
 
     /// Removes the operations from `end` on.

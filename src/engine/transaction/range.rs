@@ -168,6 +168,7 @@ impl<'a> TransactionRange<'a> {
         let (transaction, id) = (self.transaction, self.keyspace.state.id);
         transaction.check(&self.keyspace)?;
         let state = &mut *transaction.state();
+        state.writes.check(self.own)?;
         transaction.begin_reading(state);
         // The keys without a value, and the rest of the range before the first of them.
         let (mut passed, mut stretch) = (0u32, (self.own.end.count > 0).then(|| self.rest.clone()));

@@ -268,6 +268,34 @@ impl Key for String {
     }
 }
 
+/// The first byte of an `Option`.
+const NONE: u8 = 0;
+const SOME: u8 = 1;
+
+impl<K, P: AsKey<K>> AsKey<Option<K>> for Option<P> {
+    #[inline]
+    fn write_key(&self, out: &mut KeyWriter, is_last: bool) {
+        let Some(key) = self else { return out.push(&[NONE]) };
+        out.push(&[SOME]);
+        key.write_key(out, is_last);
+    }
+}
+
+impl<K: Key> Key for Option<K> {
+    fn name() -> String {
+        format!("Option<{}>", K::name())
+    }
+
+    #[inline]
+    fn read_key(bytes: &mut &[u8], is_last: bool) -> Option<Option<K>> {
+        match *bytes.split_off_first()? {
+            NONE => Some(None),
+            SOME => K::read_key(bytes, is_last).map(Some),
+            _ => None,
+        }
+    }
+}
+
 /// Implements a tuple, as a key and as a value.
 /// Each part has its type, the type that is passed for it, and its index. The last part comes after the
 /// semicolon.

@@ -5,6 +5,7 @@
 //! | [`Key`] | integers, `f32`, `f64`, `bool`, `[u8; N]` | bytes of a fixed width, in the order of the values. Floats sort as by `total_cmp`: -0.0 before 0.0, and NaN at the ends. `usize` and `isize` have 64 bits. |
 //! | | [`Numeric`] of a float | the float, with one zero and one NaN |
 //! | | [`Reverse`](std::cmp::Reverse) of a key | the key with all bits flipped, so the greatest comes first |
+//! | | `Option` of a key | a zero for `None`, which comes first, or a one and the key. Pass `None` with a type, as in `None::<&str>`. |
 //! | | `String`, `Vec<u8>` | their bytes. Before another part, each zero byte is followed by 0xff, and two zero bytes end them. |
 //! | | tuples of 2 to 6 keys | one part after the other |
 //! | [`Value`] | integers, `f32`, `f64`, `bool`, `()` | their bytes, the highest first. So an `i64` is a [`Counter`](crate::operator::Counter). |
@@ -16,6 +17,7 @@
 //! Both traits are open for your own types.
 
 mod changes;
+mod fetch;
 mod ingest;
 #[cfg(feature = "serde")]
 mod json;
@@ -27,6 +29,7 @@ mod prefix;
 mod value;
 
 pub use changes::TypedChange;
+pub use fetch::TypedFetch;
 pub use ingest::TypedIngestWriter;
 #[cfg(feature = "serde")]
 pub use json::Json;

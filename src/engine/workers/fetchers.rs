@@ -1,5 +1,5 @@
-//! [`Fetchers`]: threads that wait for the device in place of async tasks. They start on demand, and end when
-//! they are idle.
+//! [`Fetchers`]: threads that wait for the device in place of async tasks, or of the thread that watches
+//! the logs of a pool. They start on demand, and end when they are idle.
 
 use crate::fs::{Background, Env};
 use crate::sync::std_lock;

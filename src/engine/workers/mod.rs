@@ -7,6 +7,7 @@ mod queue;
 mod side_by_side;
 mod signal;
 pub(crate) mod stand_in;
+mod syncs;
 
 pub(crate) use awaited::Awaited;
 pub(crate) use fetchers::Fetchers;
@@ -14,6 +15,7 @@ pub(crate) use load::{Lane, Load};
 pub(crate) use queue::{Queue, Task};
 pub(crate) use side_by_side::{run_parts, side_by_side};
 pub(crate) use signal::Signal;
+pub(crate) use syncs::Syncs;
 
 use crate::fs::Background;
 use crate::sync::std_lock;
@@ -41,8 +43,8 @@ pub(crate) struct Workers {
     /// The stores of a pool share the rest.
     load: Arc<Mutex<Load>>,
     pub(crate) queue: Arc<Queue>,
-    /// Says that a store of a pool has submitted writes. Any other store has a thread of its own for them.
-    pub(crate) syncs: Arc<Signal>,
+    /// Unused outside a pool, where a store has a sync thread of its own.
+    pub(crate) syncs: Arc<Syncs>,
 }
 
 /// The threads of one compaction.
@@ -181,10 +183,16 @@ impl Workers {
         self.queue.push(self.store);
     }
 
+    /// Tells a pool that the store may have work for a sync thread.
+    pub(crate) fn wake_syncs(&self) {
+        if self.are_shared {
+            self.syncs.push(self.store);
+        }
+    }
+
     /// Ends the threads. Each finishes its current piece of work first.
     pub(crate) fn stop(&self) {
         self.queue.stop();
-        self.syncs.signal();
     }
 
     /// Whether the threads must end.

@@ -25,7 +25,7 @@ impl Committer {
         self.backpressure.progress.signal();
         // Locks may be held here, so the sync thread or the next background step runs the callbacks.
         self.requests.wake();
-        self.workers.syncs.signal();
+        self.workers.wake_syncs();
     }
 
     /// Whether only a [shortage](Error::is_shortage) caused the error, so that the operation can be repeated.

@@ -176,7 +176,7 @@ impl Committer {
         }
         let result = self.sync_group(lsn);
         self.requests.wake();
-        self.workers.syncs.signal();
+        self.workers.wake_syncs();
         result
     }
 

@@ -48,9 +48,7 @@ impl Committer {
 
     fn wake_sync_thread(&self) {
         self.requests.changed.notify_one();
-        if self.workers.are_shared {
-            self.workers.syncs.signal();
-        }
+        self.workers.wake_syncs();
     }
 
     /// Returns a pending request, if there is one. A sync request comes before a write request.
@@ -73,6 +71,16 @@ impl Committer {
         let result = self.write_to_os(awaited.lsn);
         self.notify_done();
         result
+    }
+
+    /// Whether [`serve_requests`](Committer::serve_requests) has anything to do.
+    pub(crate) fn has_requests(&self) -> bool {
+        let (state, health) = (lock(&self.requests.state), &self.store.health);
+        self.unfinished(&state).is_some_and(|_| !health.has_ended())
+            || self.time_to_sync(&state) == Some(Duration::ZERO)
+            || self.owes_calls(&state)
+            || (health.has_ended() && !state.callbacks.is_empty())
+            || health.is_short()
     }
 
     /// Fulfils pending requests in a store without threads of its own: one in a pool, or

@@ -56,7 +56,7 @@ fn what_a_transaction_does_not_commit_is_no_change() {
     let refused = db.begin();
     refused.get("a").unwrap();
     refused.put("refused", "").unwrap();
-    let mut committed = db.begin();
+    let committed = db.begin();
     committed.put("a", "1").unwrap();
     committed.set_savepoint();
     committed.put("undone", "").unwrap();

@@ -170,7 +170,8 @@ impl World {
             self.builder(&self.env),
             recovery(recovery),
             listener(self.watch.clone()),
-            create_if_missing(left == Left::Nothing)
+            create_if_missing(left == Left::Nothing),
+            wait_for_lock(std::time::Duration::from_millis((self.store.switches & 1).into()))
         );
         if self.store.paused {
             builder = set!(Builder, builder, pause_compaction(DEFAULT_KEYSPACE_NAME));

@@ -48,7 +48,7 @@ impl World {
         );
         match how.route {
             Route::Submit(_) if how.variant.is_multiple_of(2) => {
-                return call!(Db::submit(db, &batch(&edits, how)?, options)).map(Some);
+                return call!(Db::submit(db, &batch(db, &edits, how)?, options)).map(Some);
             }
             Route::Submit(_) => {
                 let mut tx = call!(Db::begin(db));
@@ -57,15 +57,15 @@ impl World {
             }
             Route::Transaction => transact(db, &edits, how, options),
             Route::Batch if how.waits.is_none() => {
-                call!(Db::write(db, batch(&edits, how)?, options.durability))
+                call!(Db::write(db, batch(db, &edits, how)?, options.durability))
             }
             Route::Batch if how.variant.is_multiple_of(3) => call!(Snapshot::write_if_unchanged(
                 &db.snapshot(),
                 &[(&**db, &b"a"[..], 0)],
-                &batch(&edits, how)?,
+                &batch(db, &edits, how)?,
                 options
             )),
-            Route::Batch => call!(Db::write_with(db, &batch(&edits, how)?, options)),
+            Route::Batch => call!(Db::write_with(db, &batch(db, &edits, how)?, options)),
             _ => edits.iter().try_for_each(|&(to, edit)| match (how.family, how.waits) {
                 (Family::Own, None) => alone(to, edit),
                 (family, None) => scoped(to.clone(), edit, family),
@@ -76,7 +76,7 @@ impl World {
     }
 }
 
-fn batch(edits: &Edits<'_>, how: How) -> Result<WriteBatch> {
+fn batch(db: &Db, edits: &Edits<'_>, how: How) -> Result<WriteBatch> {
     let mut batch = call!(WriteBatch::with_capacity(64));
     call!(WriteBatch::clear(batch.put("must not be there", "")));
     for &(to, edit) in edits {
@@ -84,6 +84,9 @@ fn batch(edits: &Edits<'_>, how: How) -> Result<WriteBatch> {
             Family::Own => in_batch(&mut batch, to, edit)?,
             family => scoped(batch.keyspace(to), edit, family)?,
         }
+    }
+    if how.variant & 24 == 24 {
+        return call!(WriteBatch::from_bytes(db, &call!(WriteBatch::to_bytes(&batch, db))?));
     }
     Ok(batch)
 }
