@@ -1,6 +1,6 @@
 //! [`Advice`]: what a program can do about an error, and the conversion to `io::Error`.
 
-use crate::error::{Error, OPEN_AGAIN, OPENED_READ_ONLY};
+use crate::error::{Error, OPEN_AGAIN};
 use std::io::{self, ErrorKind};
 
 /// What a program can do about an [`Error`]. The message of the error has the details for a person.
@@ -18,7 +18,7 @@ pub enum Advice {
     Repair,
     /// The change may or may not take effect. Open the store again, and look before you repeat it.
     OutcomeUnknown,
-    /// The same call would fail again. Its arguments, the options or the surroundings must change.
+    /// The program cannot mend it. Its arguments, its options, the permissions or the device need a person.
     GiveUp,
 }
 
@@ -40,15 +40,13 @@ impl Error {
             _ if self.is_shortage() => Advice::Wait,
             Error::Conflict { .. } | Error::Deadlock { .. } | Error::LockTimeout { .. } => Advice::Retry,
             Error::Busy { .. } | Error::Locked { .. } => Advice::Wait,
-            Error::Io { source, .. } if is_about_the_path(source.kind()) => Advice::GiveUp,
-            _ if self.damaged_table().is_some() => Advice::Repair,
-            Error::ReadOnly { reason } if reason == OPENED_READ_ONLY => Advice::GiveUp,
-            Error::Invalid { what, .. } if what.ends_with(OPEN_AGAIN) => Advice::Reopen,
-            Error::Io { .. }
-            | Error::ReadOnly { .. }
-            | Error::Closed
-            | Error::Panicked { .. }
-            | Error::Forked => Advice::Reopen,
+            Error::Io { source, .. } if may_pass(source.kind()) => Advice::Wait,
+            _ if self.is_corruption() => Advice::Repair,
+            // Not so if the store's files were removed, or another process has taken it over.
+            Error::ReadOnly { reason: what } | Error::Invalid { what, .. } if what.contains(OPEN_AGAIN) => {
+                Advice::Reopen
+            }
+            Error::Closed | Error::Panicked { .. } | Error::Forked => Advice::Reopen,
             _ => Advice::GiveUp,
         }
     }
@@ -76,20 +74,10 @@ impl Error {
     }
 }
 
-/// Whether a system call has failed because of the path or its permissions, and not because of the device.
-fn is_about_the_path(kind: ErrorKind) -> bool {
-    use ErrorKind::{AlreadyExists, InvalidFilename, InvalidInput, IsADirectory, NotADirectory, NotFound};
-    use ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
+fn may_pass(kind: ErrorKind) -> bool {
     matches!(
         kind,
-        AlreadyExists
-            | InvalidFilename
-            | InvalidInput
-            | IsADirectory
-            | NotADirectory
-            | NotFound
-            | PermissionDenied
-            | ReadOnlyFilesystem
+        ErrorKind::TimedOut | ErrorKind::Interrupted | ErrorKind::ResourceBusy | ErrorKind::WouldBlock
     )
 }
 

@@ -25,11 +25,8 @@ const DISK_FULL: &str = "the disk is full";
 /// The same for a store that lacks descriptors or memory.
 const PROCESS_SHORT: &str = "the process lacks descriptors or memory";
 
-/// The reason of a store that the program has opened read-only.
-pub(crate) const OPENED_READ_ONLY: &str = "it was opened read-only";
-
-/// How the message of a reader ends whose store was replaced.
-pub(crate) const OPEN_AGAIN: &str = "; open it again";
+/// What a message says if a new opening helps.
+pub(crate) const OPEN_AGAIN: &str = "; open the store again";
 
 /// The directory of the most recent `Error::Locked`, and the holder of that lock. The error has no field for
 /// the holder, so `Display` looks it up here.

@@ -50,8 +50,8 @@ impl Threads {
     }
 }
 
-/// The threads of a pool whose store asks for `count`. One only flushes, and a long compaction of one store
-/// should leave a thread to the others.
+/// The threads of a pool whose store asks for `count`. One is left to flushes, and a long compaction of one
+/// store should leave a thread to the others.
 pub(crate) fn for_many_stores(count: usize) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     count.max(1 + cores.clamp(2, MAX_COMPACTING))

@@ -229,7 +229,7 @@ fn a_reader_notices_another_store_in_its_place() {
     std::fs::rename(&path, dir.path().join("old")).unwrap();
     assert!(!reader.catch_up().unwrap());
     drop(Db::open(&path).unwrap());
-    assert!(reader.catch_up().unwrap_err().to_string().contains("open it again"));
+    assert!(reader.catch_up().unwrap_err().to_string().contains("open the store again"));
 }
 
 #[test]

@@ -81,7 +81,10 @@ fn close_begins_compaction(free: u64) -> bool {
     let limit = RateLimit::new(SLOW).unwrap();
     let (its_limit, closing) = (limit.clone(), std::thread::current().id());
     let listener = move |event: &Event| {
-        if matches!(event, Event::CompactionBegin { .. }) && std::thread::current().id() == closing {
+        // A single table is only moved.
+        if matches!(event, Event::CompactionBegin { tables: 2.., .. })
+            && std::thread::current().id() == closing
+        {
             its_limit.set(Some(SLOW)).unwrap();
         }
     };

@@ -119,7 +119,8 @@ impl WriteBatch {
     }
 
     /// The batch of [`to_bytes`](WriteBatch::to_bytes), for the keyspaces of `db` that have the same names.
-    /// Its values expire at the same moments.
+    /// They should have the same types and operators, which the bytes do not name. A value keeps its own
+    /// expiry, and the time to live of a keyspace counts from the write to `db`.
     ///
     /// # Errors
     /// `Invalid` if the bytes are no intact batch, or if a keyspace refuses an operand or an expiry.

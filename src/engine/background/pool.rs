@@ -239,10 +239,12 @@ fn start_thread(workers: Arc<Workers>, members: Arc<Members>, niceness: u8) -> s
     let work = move || {
         LocalEnv.lower_priority(niceness);
         let (its_workers, its_members) = (workers.clone(), members.clone());
-        stand_in::offer(move || start_thread(its_workers.clone(), its_members.clone(), 0).is_ok());
-        let step = |task| {
-            let (Task::Flush(store) | Task::Compaction(store)) = task;
-            let core = members.get(store)?;
+        stand_in::offer(move || {
+            let started = start_thread(its_workers.clone(), its_members.clone(), 0);
+            started.map(|()| its_workers.queue.leave()).is_ok()
+        });
+        let step = |task: Task| {
+            let core = members.get(task.store())?;
             let has_worked = guarded(&core, || run_task(&core, task));
             Some((core, has_worked))
         };

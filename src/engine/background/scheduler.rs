@@ -129,6 +129,9 @@ impl Scheduler<'_> {
         let has_spare_thread = self.caller == Caller::Program
             || (self.has_room
                 && self.core.committer.workers.load().spare(Lane::Deeper, self.expects_runs) > 0);
+        if !has_spare_thread {
+            self.core.committer.workers.defer();
+        }
         let pick = with_pick_context(self.core, keyspace, |version, context| {
             // A compaction for the sake of readers must not take their core.
             let has_core = self.core.committer.workers.has_spare_core();
@@ -171,7 +174,11 @@ impl Scheduler<'_> {
             {
                 // Writers would soon wait for L0, so long compactions below it cannot take all turns.
                 let most = workers.load().compaction_threads() * if lane == Lane::L0 { 2 } else { 1 };
-                turn = Some(core.compaction_rate.take_turn(most)?);
+                turn = core.compaction_rate.take_turn(most);
+                if turn.is_none() {
+                    workers.defer();
+                    return None;
+                }
             }
             Some((work.region(), (work, taken, turn)))
         });

@@ -164,15 +164,12 @@ pub(super) fn serve(
             looked_at = Instant::now();
         }
         let Some(task) = queue.take(look.saturating_sub(looked_at.elapsed())) else { continue };
-        if let Some((core, has_worked)) = step(task) {
-            if has_worked {
-                core.committer.workers.wake();
-            }
-            if has_worked || is_timed(&core) {
-                look = LOOK_EVERY;
-            }
+        let (core, has_worked) = step(task).unzip();
+        let has_worked = has_worked == Some(true);
+        if has_worked || core.is_some_and(|core| is_timed(&core)) {
+            look = LOOK_EVERY;
         }
-        queue.finish(task, stand_in::was_called());
+        queue.finish(task, has_worked, stand_in::was_called());
     }
 }
 

@@ -8,7 +8,7 @@
 //! - Background work failed for another reason, for example because of a damaged table: the store is
 //!   read-only until it is opened again.
 
-use crate::error::{Error, Result};
+use crate::error::{Error, OPEN_AGAIN, Result};
 use crate::fork::Origin;
 use crate::sync::{AtomicU8, Mutex, Ordering, lock};
 
@@ -83,7 +83,7 @@ impl Health {
                 // Do not suggest that reopening recovers the data. Another process has written to the store,
                 // or files were removed, so acknowledged writes may be lost.
                 Error::Locked { .. } | Error::MissingFile { .. } => error.to_string(),
-                _ => format!("{error}; open the store again to recover what is on the disk"),
+                _ => format!("{error}{OPEN_AGAIN} to recover what is on the disk"),
             };
         }
         was_writable

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The shortest time between two checks of the directory.
 const LOOK_EVERY: Duration = Duration::from_millis(400);
@@ -67,23 +67,6 @@ pub(crate) fn lock(env: &dyn Env, dir: &Path, mode: LockMode) -> Result<Box<dyn 
         }
         _ => Error::io(&path, "lock", error),
     })
-}
-
-/// Like [`lock`], but tries for up to `limit`. The system has no wait for a lock that ends after a time.
-pub(super) fn wait_for_lock(
-    env: &dyn Env,
-    dir: &Path,
-    mode: LockMode,
-    limit: Duration,
-) -> Result<Box<dyn DirLock>> {
-    const TRY_EVERY: Duration = Duration::from_millis(5);
-    let began = Instant::now();
-    loop {
-        match lock(env, dir, mode) {
-            Err(Error::Locked { .. }) if began.elapsed() < limit => std::thread::sleep(TRY_EVERY),
-            locked => return locked,
-        }
-    }
 }
 
 /// Registers an open store.

@@ -23,7 +23,7 @@ use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, store_id, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
-use crate::error::{Error, OPENED_READ_ONLY, Result};
+use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::filename::{FileName, LOST_AND_FOUND};
 use crate::fs::{DirLock, Env, LockMode, foreign};
@@ -49,24 +49,39 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+const TRY_LOCK_EVERY: Duration = Duration::from_millis(5);
 
 /// Opens the store in `dir`. Returns it with the number of log segments that were replayed. See
 /// [`crate::Builder::open`].
 pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> {
     settings.check()?;
-    let exists = prepare_dir(&settings, dir)?;
-    let env = directory::hold(&settings.env, dir)?;
-    let by_path = std::mem::replace(&mut settings.env, env.clone());
     if settings.is_reader {
-        let image = Arc::new(Image::new(by_path, env, dir, settings.table_io));
+        prepare_dir(&settings, dir)?;
+        let env = directory::hold(&settings.env, dir)?;
+        let image = Arc::new(Image::new(settings.env.clone(), env, dir, settings.table_io));
         settings.env = image.clone();
         return image.advance(|| load(settings.clone(), dir, true, Access::Image(image.clone())));
     }
     let mode = if settings.read_only { LockMode::Shared } else { LockMode::Exclusive };
-    let lock = directory::wait_for_lock(env.as_ref(), dir, mode, settings.lock_wait)?;
-    // Another process may have created the store between the first check and the lock.
-    let exists = exists || manifest::exists(env.as_ref(), dir)?;
-    load(settings, dir, exists, Access::Locked(lock))
+    let began = Instant::now();
+    // The system has no wait for a lock that ends after a time. The holder may also remove the store.
+    loop {
+        let exists = prepare_dir(&settings, dir)?;
+        let env = directory::hold(&settings.env, dir)?;
+        match directory::lock(env.as_ref(), dir, mode) {
+            Ok(lock) => {
+                // Another process may have created the store between the first check and the lock.
+                let exists = exists || manifest::exists(env.as_ref(), dir)?;
+                return load(Settings { env, ..settings }, dir, exists, Access::Locked(lock));
+            }
+            Err(Error::Locked { .. }) if began.elapsed() < settings.lock_wait => {
+                std::thread::sleep(TRY_LOCK_EVERY)
+            }
+            Err(error) => return Err(error),
+        }
+    }
 }
 
 /// Opens a read-only store that has no MANIFEST yet, but this `state`. See
@@ -256,7 +271,8 @@ fn context(
     metrics: Arc<Metrics>,
     disk: Arc<Disk>,
 ) -> Arc<StoreContext> {
-    let health = if settings.read_only { Health::read_only(OPENED_READ_ONLY) } else { Health::writable() };
+    let health =
+        if settings.read_only { Health::read_only("it was opened read-only") } else { Health::writable() };
     let (env, events) = (settings.env.clone(), Events::new(settings.listeners.clone()));
     Arc::new(StoreContext {
         env,

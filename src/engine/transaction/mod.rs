@@ -281,7 +281,7 @@ impl Transaction {
     /// savepoint still count for conflicts, because the program may have acted on them.
     ///
     /// Open ranges and cursors go on, unless they were made after one of those writes. Such a one fails with
-    /// `Invalid` at its next move.
+    /// `Invalid` at its next move, unless it has ended. A cursor keeps its pair until then.
     ///
     /// # Errors
     /// `Invalid` if there is no savepoint.

@@ -183,6 +183,11 @@ impl Workers {
         self.queue.push(self.store);
     }
 
+    /// Tells the threads that the store may have a compaction, for which it lacks a thread or a turn now.
+    pub(crate) fn defer(&self) {
+        self.queue.defer(self.store);
+    }
+
     /// Tells a pool that the store may have work for a sync thread.
     pub(crate) fn wake_syncs(&self) {
         if self.are_shared {
@@ -193,6 +198,8 @@ impl Workers {
     /// Ends the threads. Each finishes its current piece of work first.
     pub(crate) fn stop(&self) {
         self.queue.stop();
+        // That wakes the thread which watches the logs of a pool.
+        self.syncs.push(self.store);
     }
 
     /// Whether the threads must end.

@@ -16,6 +16,13 @@ pub(crate) enum Task {
     Compaction(u64),
 }
 
+impl Task {
+    pub(crate) fn store(self) -> u64 {
+        let (Task::Flush(store) | Task::Compaction(store)) = self;
+        store
+    }
+}
+
 /// See the head of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
@@ -27,10 +34,14 @@ pub(crate) struct Queue {
 struct State {
     flushes: Waiting,
     compactions: Waiting,
+    /// The stores whose compactions wait for the end of another store's.
+    deferred: BTreeSet<u64>,
     /// The stores that are being flushed.
     flushing: BTreeSet<u64>,
     compacting: usize,
     threads: usize,
+    /// How many of the threads have a [stand-in](super::stand_in), and only finish their compaction.
+    leaving: usize,
     is_stopped: bool,
 }
 
@@ -55,10 +66,16 @@ impl Waiting {
 }
 
 impl State {
+    fn push(&mut self, store: u64) {
+        self.flushes.stores.insert(store);
+        self.compactions.stores.insert(store);
+    }
+
     fn next(&self) -> Option<Task> {
-        let most = self.threads.saturating_sub(1).max(1);
+        let most = self.threads.saturating_sub(self.leaving + 1).max(1);
         let flush = self.flushes.next(&self.flushing).filter(|_| self.flushing.len() < most);
-        let compaction = self.compactions.next(&BTreeSet::new()).filter(|_| self.compacting < most);
+        let compaction =
+            self.compactions.next(&BTreeSet::new()).filter(|_| self.compacting < most + self.leaving);
         flush.map(Task::Flush).or(compaction.map(Task::Compaction))
     }
 }
@@ -69,11 +86,22 @@ impl Queue {
         std_lock(&self.state).threads += 1;
     }
 
+    /// Takes note that the calling thread will take no further task.
+    pub(crate) fn leave(&self) {
+        let mut state = std_lock(&self.state);
+        state.leaving += 1;
+        self.wake_one(&state);
+    }
+
+    /// Queues the compaction of a store once another one has done some work.
+    pub(crate) fn defer(&self, store: u64) {
+        std_lock(&self.state).deferred.insert(store);
+    }
+
     /// Queues both tasks of a store, unless they are waiting already. Those that are running are repeated.
     pub(crate) fn push(&self, store: u64) {
         let mut state = std_lock(&self.state);
-        state.flushes.stores.insert(store);
-        state.compactions.stores.insert(store);
+        state.push(store);
         self.wake_one(&state);
     }
 
@@ -97,16 +125,27 @@ impl Queue {
         Some(task)
     }
 
-    /// Ends a task. Its thread must then take the next one, unless it `leaves`.
-    pub(crate) fn finish(&self, task: Task, leaves: bool) {
-        let mut state = std_lock(&self.state);
+    /// Ends a task. If it `has_worked`, its store is queued again, behind the others.
+    pub(crate) fn finish(&self, task: Task, has_worked: bool, has_left: bool) {
+        let state = &mut *std_lock(&self.state);
         match task {
             Task::Flush(store) => _ = state.flushing.remove(&store),
-            Task::Compaction(_) => state.compacting -= 1,
+            Task::Compaction(store) => {
+                state.compacting -= 1;
+                if has_worked {
+                    state.compactions.stores.append(&mut state.deferred);
+                    state.compactions.last = store;
+                }
+            }
         }
-        if leaves {
+        if has_worked {
+            state.push(task.store());
+        }
+        // Any other thread takes the next task itself.
+        if has_left {
             state.threads -= 1;
-            self.wake_one(&state);
+            state.leaving -= 1;
+            self.wake_one(state);
         }
     }
 
@@ -154,7 +193,7 @@ mod tests {
         assert_eq!(take_all(&queue), [Flush(1), Compaction(1)]);
         queue.push(1);
         for (ended, next) in [(1, 2), (2, 1)] {
-            queue.finish(Flush(ended), false);
+            queue.finish(Flush(ended), false, false);
             assert_eq!(take_all(&queue), [Flush(next)]);
         }
         queue.add_thread();
@@ -163,12 +202,29 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_that_leaves_takes_its_place_with_it() {
-        let queue = queue(3, &[1, 2, 3]);
-        take_all(&queue);
-        queue.finish(Compaction(1), true);
+    fn a_stand_in_frees_the_place_of_one_compaction() {
+        let queue = queue(2, &[1, 2, 3]);
+        assert_eq!(take_all(&queue), [Flush(1), Compaction(1)]);
+        queue.leave();
+        queue.add_thread();
+        assert_eq!(take_all(&queue), [Compaction(2)]);
+        queue.finish(Compaction(1), false, true);
         assert_eq!(take_all(&queue), []);
-        queue.finish(Compaction(2), false);
+        queue.finish(Compaction(2), false, false);
         assert_eq!(take_all(&queue), [Compaction(3)]);
+    }
+
+    #[test]
+    fn a_deferred_store_comes_before_the_one_that_it_has_waited_for() {
+        let queue = queue(2, &[1, 2]);
+        take_all(&queue);
+        queue.leave();
+        queue.add_thread();
+        assert_eq!(take_all(&queue), [Compaction(2)]);
+        queue.defer(2);
+        queue.finish(Compaction(2), false, false);
+        assert_eq!(take_all(&queue), []);
+        queue.finish(Compaction(1), true, true);
+        assert_eq!(take_all(&queue), [Compaction(2)]);
     }
 }

@@ -372,7 +372,6 @@ impl Backpressure {
 
 #[cfg(all(test, not(loom)))]
 mod tests {
-
     #[test]
     fn a_writer_that_a_pause_holds_up_counts_as_stalled() {
         let dir = tempfile::tempdir().unwrap();

@@ -287,7 +287,7 @@ fn a_reader_reports_damage_and_repairs_and_stays_where_it_was() {
     assert_eq!(check_store(&reader), 10);
     drop(store);
     repair(dir.path(), RepairOptions::new()).unwrap();
-    assert!(reader.catch_up().unwrap_err().to_string().contains("open it again"));
+    assert!(reader.catch_up().unwrap_err().to_string().contains("open the store again"));
     assert_eq!(check_store(&reader), 10);
 }
 
