@@ -81,7 +81,7 @@ fn may_pass(kind: ErrorKind) -> bool {
     )
 }
 
-/// Keeps the error, which [`io::Error::downcast`] returns. A missing file of a store is damage, so its kind
+/// Keeps the error, which `io::Error::downcast` returns. A missing file of a store is damage, so its kind
 /// is `InvalidData`, and not `NotFound`.
 impl From<Error> for io::Error {
     fn from(error: Error) -> io::Error {
