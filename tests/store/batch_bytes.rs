@@ -11,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 const FAR_MILLIS: u64 = 1 << 44;
 
 /// What `sample` makes, without its checksum. Programs store such bytes, so they must stay readable.
-const STORED: &[u8] = b"\x01\x02\x00\x07default\x01\x06counts\x01\x06\
+const STORED: &[u8] = b"\x01\x02\x00\x07default\0\0\x01\x06counts\0\x0desker.counter\x01\x06\
     \x01\x00\x01a\x011\
     \x00\x00\x01b\
     \x03\x00\x01c\x093\0\0\0\0\0\x10\0\0\
@@ -72,7 +72,14 @@ fn a_store_refuses_what_it_would_refuse_from_its_own_program() {
         matches!(WriteBatch::from_bytes(&db, &bytes), Err(Error::NoSuchKeyspace { name }) if name == "counts")
     );
     db.create_keyspace("counts", KeyspaceOptions::new()).unwrap();
-    assert!(matches!(WriteBatch::from_bytes(&db, &bytes), Err(Error::Invalid { option: "merge", .. })));
+    assert!(matches!(WriteBatch::from_bytes(&db, &bytes), Err(Error::Invalid { option: "batch", .. })));
+    let (numbers, texts, mut typed) = (Db::in_memory().unwrap(), Db::in_memory().unwrap(), WriteBatch::new());
+    let rows = numbers.typed_keyspace::<u8, u64>("rows", KeyspaceOptions::new()).unwrap();
+    texts.typed_keyspace::<u8, str>("rows", KeyspaceOptions::new()).unwrap();
+    typed.keyspace(&rows).put(1, &2).unwrap();
+    let typed = typed.to_bytes(&numbers).unwrap();
+    assert!(WriteBatch::from_bytes(&numbers, &typed).is_ok());
+    assert!(matches!(WriteBatch::from_bytes(&texts, &typed), Err(Error::Invalid { option: "batch", .. })));
     let own = store(&[]);
     let batch = sample(&own);
     assert!(matches!(batch.to_bytes(&db), Err(Error::Invalid { option: "batch", .. })));

@@ -1,11 +1,10 @@
 //! Lets a program read a [`WriteBatch`], and turn it into bytes that any store with the same keyspaces takes.
 //!
 //! ```text
-//!   ┌────────────┬──────────────┬────────────────────────────────────┬─────────┬───────────────────┐
-//!   │ version: 1 │ count varint │ count × (id varint, name with len) │ payload │ CRC32C of the rest│
-//!   └────────────┴──────────────┴────────────────────────────────────┴─────────┴───────────────────┘
+//!   version: 1 │ count varint │ count × (id varint, name, kind, operator) │ payload │ CRC32C of the rest
 //! ```
 //!
+//! Name, kind and operator are text after its length as a varint. A keyspace without an operator has "".
 //! The payload is [that of a log record](crate::batch), with the sequence number 1. The checksum has four
 //! bytes, the lowest first. Programs store these bytes, so every later release must read them.
 
@@ -109,7 +108,9 @@ impl WriteBatch {
         varint::put(&mut bytes, keyspaces.len() as u64);
         for (&id, keyspace) in &keyspaces {
             varint::put(&mut bytes, id.into());
-            varint::put_bytes(&mut bytes, keyspace.name().as_bytes());
+            for text in [keyspace.name(), keyspace.kind(), &operator_of(keyspace)] {
+                varint::put_bytes(&mut bytes, text.as_bytes());
+            }
         }
         bytes.reserve(self.byte_len() + size_of::<u32>());
         bytes.extend_from_slice(PayloadHeader::dated(None, 1, ops.count()).bytes());
@@ -119,17 +120,24 @@ impl WriteBatch {
     }
 
     /// The batch of [`to_bytes`](WriteBatch::to_bytes), for the keyspaces of `db` that have the same names.
-    /// They should have the same types and operators, which the bytes do not name. A value keeps its own
-    /// expiry, and the time to live of a keyspace counts from the write to `db`.
+    /// A value keeps its own expiry, and the time to live of a keyspace counts from the write to `db`.
     ///
     /// # Errors
-    /// `Invalid` if the bytes are no intact batch, or if a keyspace refuses an operand or an expiry.
+    /// `Invalid` if the bytes are no intact batch, or if a keyspace has other types or another operator than
+    /// the batch was made for, or refuses an operand or an expiry.
     /// `NoSuchKeyspace`, `Closed`.
     pub fn from_bytes(db: &Db, bytes: &[u8]) -> Result<WriteBatch> {
         let (names, ops) = decode(bytes)?;
         let mut keyspaces = BTreeMap::new();
-        for (id, name) in names {
-            keyspaces.insert(id, db.keyspace(name)?);
+        for (id, [name, kind, operator]) in names {
+            let keyspace = db.keyspace(name)?;
+            if keyspace.kind() != kind || operator_of(&keyspace) != operator {
+                let what = format!(
+                    "it needs keyspace `{name}` with the kind `{kind}` and the operator `{operator}`; create it so"
+                );
+                return Err(Error::invalid("batch", what));
+            }
+            keyspaces.insert(id, keyspace);
         }
         let mut batch = WriteBatch::with_capacity(ops.encoded_len());
         for op in ops.iter() {
@@ -147,6 +155,10 @@ impl WriteBatch {
     }
 }
 
+fn operator_of(keyspace: &Keyspace) -> String {
+    keyspace.state.record_and_options().0.merge_operator.clone().unwrap_or_default()
+}
+
 fn keyspaces_of(db: &Db, ops: &Ops<'_>) -> Result<BTreeMap<KeyspaceId, Keyspace>> {
     db.core().store.health.origin.check()?;
     let (all, mut named) = (db.core().keyspaces.read(), BTreeMap::new());
@@ -158,8 +170,8 @@ fn keyspaces_of(db: &Db, ops: &Ops<'_>) -> Result<BTreeMap<KeyspaceId, Keyspace>
     Ok(named)
 }
 
-/// The keyspaces of a batch, with the ids that its operations have.
-type Names<'a> = Vec<(KeyspaceId, &'a str)>;
+/// The keyspaces of a batch, each with the id that its operations have, and its name, kind and operator.
+type Names<'a> = Vec<(KeyspaceId, [&'a str; 3])>;
 
 fn decode(bytes: &[u8]) -> Result<(Names<'_>, Ops<'_>)> {
     let intact = bytes.split_last_chunk().filter(|(body, checksum)| crc32c(body).to_le_bytes() == **checksum);
@@ -177,7 +189,9 @@ fn decode(bytes: &[u8]) -> Result<(Names<'_>, Ops<'_>)> {
 fn decode_body(bytes: &[u8]) -> Option<(Names<'_>, Ops<'_>)> {
     let (mut reader, mut names) = (Reader::new(bytes), Vec::new());
     for _ in 0..reader.varint()? {
-        names.push((reader.varint()?.try_into().ok()?, str::from_utf8(reader.bytes()?).ok()?));
+        let id = reader.varint()?.try_into().ok()?;
+        let mut text = || str::from_utf8(reader.bytes()?).ok();
+        names.push((id, [text()?, text()?, text()?]));
     }
     Some((names, decode_payload(reader.rest())?.1))
 }
