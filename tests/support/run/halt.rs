@@ -24,9 +24,12 @@ impl From<String> for Halt {
 
 impl From<Error> for Halt {
     fn from(error: Error) -> Halt {
+        let what = error.to_string();
+        // Under `keep_unreadable`, the first failed read marks a table as damaged, and later ones say so.
+        let is_unreadable = error.is_corruption() && what.contains("the device cannot read a part of it");
         Halt {
-            what: error.to_string(),
-            blames_disk: matches!(error, Error::Io { .. } | Error::ReadOnly { .. }),
+            what,
+            blames_disk: is_unreadable || matches!(error, Error::Io { .. } | Error::ReadOnly { .. }),
             is_shortage: error.is_shortage(),
         }
     }
