@@ -4,7 +4,7 @@ mod chosen;
 pub(crate) mod fifo_tables;
 mod keyspace;
 
-pub(crate) use chosen::Chosen;
+pub(crate) use chosen::{Choices, Chosen};
 pub(crate) use fifo_tables::FifoTables;
 pub use keyspace::{KeyspaceOptions, OptionValues};
 

@@ -24,6 +24,9 @@
 //! may be reading from a disk. It counts a reference for the borrower, and marks the slot as *paid*. The
 //! borrower drops that reference when it clears the slot.
 //!
+//! The slots take 6 KiB, so [siblings](Pinned::sibling) share them. A writer may then wait for, or pay, a
+//! reader of a sibling that has announced the same address. That does no harm, because the type is the same.
+//!
 //! This file uses `unsafe`. Why it is sound: `current` always owns one reference to its value. A reader
 //! changes the count of `p` only after it has seen `current == p` with `p` announced. The writer that
 //! replaces `p` releases the reference of `current` only after the announcement is gone. (`p` may have been
@@ -34,7 +37,7 @@
 #![allow(unsafe_code)]
 
 use crate::sync::{AtomicPtr, Ordering, order, yield_now};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// How many readers can announce at the same time. Further readers yield until a slot is free.
 #[cfg(not(loom))]
@@ -67,11 +70,15 @@ impl<T> Drop for Loan<'_, T> {
     }
 }
 
+struct Slots<T> {
+    readers: [Slot<T>; SLOTS],
+    loans: [Slot<T>; LOANS],
+}
+
 /// See the head of this file.
 pub(crate) struct Pinned<T> {
     current: AtomicPtr<T>,
-    slots: Box<[Slot<T>]>,
-    loans: Box<[Slot<T>]>,
+    slots: Arc<Slots<T>>,
     owns: std::marker::PhantomData<Arc<T>>,
 }
 
@@ -83,9 +90,33 @@ unsafe impl<T: Send + Sync> Sync for Pinned<T> {}
 impl<T> Pinned<T> {
     /// Stores `value`.
     pub(crate) fn new(value: Arc<T>) -> Pinned<T> {
-        let slots = |count| (0..count).map(|_| Slot(AtomicPtr::new(std::ptr::null_mut()))).collect();
+        let free = |_| Slot(AtomicPtr::new(std::ptr::null_mut()));
+        let slots = Slots { readers: std::array::from_fn(free), loans: std::array::from_fn(free) };
+        Pinned::with_slots(value, Arc::new(slots))
+    }
+
+    /// Stores `value` in another one with the same slots. A thread borrows from only one sibling at a time,
+    /// and counts a reference for the others.
+    pub(crate) fn sibling(&self, value: Arc<T>) -> Pinned<T> {
+        Pinned::with_slots(value, self.slots.clone())
+    }
+
+    fn with_slots(value: Arc<T>, slots: Arc<Slots<T>>) -> Pinned<T> {
         let current = AtomicPtr::new(Arc::into_raw(value).cast_mut());
-        Pinned { current, slots: slots(SLOTS), loans: slots(LOANS), owns: std::marker::PhantomData }
+        Pinned { current, slots, owns: std::marker::PhantomData }
+    }
+
+    /// One with the default value, which takes its memory at its first use.
+    pub(crate) fn lazy() -> LazyLock<Pinned<T>>
+    where
+        T: Default,
+    {
+        let lazy: LazyLock<_> = LazyLock::new(|| Pinned::new(Arc::default()));
+        // The model checker does not see how a `LazyLock` orders its threads.
+        if cfg!(loom) {
+            LazyLock::force(&lazy);
+        }
+        lazy
     }
 
     /// The current value.
@@ -95,7 +126,7 @@ impl<T> Pinned<T> {
         let mut index = first_slot();
         // Claims a slot and announces in one step.
         let slot = loop {
-            let slot = &self.slots[index % SLOTS].0;
+            let slot = &self.slots.readers[index % SLOTS].0;
             let claimed =
                 slot.compare_exchange(std::ptr::null_mut(), seen, Ordering::SeqCst, Ordering::Relaxed);
             if claimed.is_ok() {
@@ -127,7 +158,7 @@ impl<T> Pinned<T> {
     /// Calls `read` with the current value. Usually this writes only to the slot of this thread.
     #[inline]
     pub(crate) fn with<R>(&self, read: impl FnOnce(&T) -> R) -> R {
-        let (slot, seen) = (&self.loans[first_slot() % LOANS].0, self.current.load(Ordering::SeqCst));
+        let (slot, seen) = (&self.slots.loans[first_slot() % LOANS].0, self.current.load(Ordering::SeqCst));
         let claimed = slot.compare_exchange(std::ptr::null_mut(), seen, Ordering::SeqCst, Ordering::Relaxed);
         let loan = claimed.ok().map(|_| Loan(slot));
         order();
@@ -150,14 +181,14 @@ impl<T> Pinned<T> {
     pub(crate) fn store(&self, value: Arc<T>) {
         let old = self.current.swap(Arc::into_raw(value).cast_mut(), Ordering::SeqCst);
         order();
-        for slot in &self.slots {
+        for slot in &self.slots.readers {
             let mut tries = 0u32;
             while slot.0.load(Ordering::SeqCst) == old {
                 tries += 1;
                 if tries < 16 && cfg!(not(loom)) { std::hint::spin_loop() } else { yield_now() }
             }
         }
-        for Slot(loan) in self.loans.iter().filter(|loan| loan.0.load(Ordering::SeqCst) == old) {
+        for Slot(loan) in self.slots.loans.iter().filter(|loan| loan.0.load(Ordering::SeqCst) == old) {
             // SAFETY: the reference that `current` owned keeps the value alive. The new one belongs to the
             // slot, or is dropped.
             unsafe {
@@ -245,6 +276,19 @@ mod tests {
             assert_eq!(dead.load(Ordering::Relaxed), 1);
         });
         assert_eq!((pinned.with(|third| third.0), dead.load(Ordering::Relaxed)), (3, 2));
+    }
+
+    #[test]
+    fn a_value_of_two_siblings_lives_while_either_lends_it() {
+        let dead = AtomicUsize::new(0);
+        let one = Pinned::new(Arc::new(Counted(1, &dead)));
+        let other = one.sibling(one.load());
+        other.with(|borrowed| {
+            one.store(Arc::new(Counted(2, &dead)));
+            other.store(Arc::new(Counted(3, &dead)));
+            assert_eq!((borrowed.0, one.with(|value| value.0), dead.load(Ordering::Relaxed)), (1, 2, 0));
+        });
+        assert_eq!(dead.load(Ordering::Relaxed), 1);
     }
 
     #[test]

@@ -88,16 +88,17 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/in_memory", "parts < usage < sizes < limit"),
     (
         "src/engine/keyspaces",
-        "activity claims estimates final_sizes lent min_end old_tables old_versions pace unreadable_tables < debt < backlog < state < map",
+        "activity claims estimates final_sizes lent min_end old_tables old_versions pace stock unreadable_tables < debt < backlog \
+         < state < agenda < map",
     ),
     (
         "src/engine/manifest",
         "ages pointers < file_meta < data_file edit run_tables value_table < encoding version < stamp state < \
-         inventory limits replayed < bypassed log < set",
+         footprint inventory limits replayed < bypassed log < set",
     ),
     (
         "src/engine/memtable",
-        "block < arena < bloom range_delete_index versions < range_deletes tree < cursor gaps inserter spare",
+        "block < arena < bloom range_delete_index versions < range_deletes tree < cursor gaps growth inserter spare",
     ),
     ("src/engine/layers", "assembly builder conditions db kept_files keyspace options pool view"),
     ("src/engine/maintenance", "compactions damaged keys scrubbing"),
@@ -143,10 +144,10 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/value_tables", "repair < reader writer < moves"),
     ("src/engine/wal", "follow replay segment"),
     ("src/engine/watches", "queue < prefixes"),
-    ("src/engine/workers", "awaited fetchers load queue side_by_side signal stand_in syncs"),
+    ("src/engine/workers", "awaited fetchers load queue side_by_side signal stand_in sweep syncs"),
     (
         "src/engine/write",
-        "hidden limits log options publish_queue schedule < commit_state < backpressure < committer < in_place < failures group_commit \
+        "hidden limits log options publish_queue schedule unflushed < commit_state < backpressure < committer < in_place < failures group_commit \
          rotation seal submitted sync_thread timed_sync write_through unbounded_deletes validation watching < awaiting",
     ),
     ("src/engine/write/log", "lease log_index open_files requests sync_turn < buffer < segments"),

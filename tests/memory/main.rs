@@ -10,7 +10,7 @@
 use esker::options::{CompactionStrategy, TableIo};
 use esker::{Db, KeyspaceOptions};
 use esker_test_depth::by_depth;
-use esker_tests::counting::{Counting, held};
+use esker_tests::counting::{Counting, held, held_now};
 use std::sync::Mutex;
 
 #[global_allocator]
@@ -250,5 +250,35 @@ fn a_repair_of_a_damaged_table_stays_within_a_budget_that_is_smaller_than_the_ta
         println!("{format}: {held} bytes");
         assert!(held < BUDGET, "{format}: {held} bytes");
         assert!(Db::open(dir.path()).unwrap().range(..).count() > PAIRS - 50);
+    }
+}
+
+#[test]
+fn the_statistics_show_what_keyspaces_take() {
+    const KEYSPACES: u64 = 500;
+    let _alone = COUNTING.lock().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path()).unwrap();
+    let shown = || {
+        let stats = db.stats();
+        stats.keyspace_bytes + stats.memtable_bytes + stats.open_table_bytes + stats.cache_bytes
+    };
+    let before = (held_now() as u64, shown());
+    let compare = |when: &str| {
+        let (taken, shown) = ((held_now() as u64 - before.0) / KEYSPACES, (shown() - before.1) / KEYSPACES);
+        println!("{when}: {taken} bytes each, of which {shown} are shown");
+        assert!((taken * 9 / 10..taken * 3 / 2).contains(&shown), "{when}: {shown} bytes for {taken}");
+        taken
+    };
+    let create = |n| db.create_keyspace(&format!("tenant-{n}"), KeyspaceOptions::new()).unwrap();
+    let keyspaces = Vec::from_iter((0..KEYSPACES).map(create));
+    assert!(compare("unused") < 2500);
+    for (round, pairs) in [1, 30].into_iter().enumerate() {
+        for keyspace in &keyspaces {
+            (0..pairs).for_each(|n| keyspace.put(key(n), [0; 100]).unwrap());
+        }
+        compare(&format!("{pairs} pairs in a memtable"));
+        db.flush().unwrap();
+        compare(&format!("{} tables", round + 1));
     }
 }

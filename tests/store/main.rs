@@ -33,6 +33,7 @@ mod kinds;
 mod lock_waits;
 mod long_commits;
 mod long_values;
+mod many_keyspaces;
 mod many_tables;
 mod old_tables;
 mod operators;

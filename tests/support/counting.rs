@@ -63,6 +63,11 @@ pub fn allocated_bytes() -> u64 {
     BYTES.get()
 }
 
+/// The bytes that the process holds now.
+pub fn held_now() -> usize {
+    HELD.load(Relaxed)
+}
+
 /// How much the memory of the process grows at most during `work`.
 pub fn held(work: impl FnOnce()) -> usize {
     let before = HELD.load(Relaxed);

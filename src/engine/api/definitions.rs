@@ -7,7 +7,6 @@ use crate::error::{Error, Result};
 use crate::in_memory::Limit;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
-use crate::memtable::Memtable;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::retention::Marked;
 use crate::store::{check_formats, recorded, ttl};
@@ -96,13 +95,12 @@ impl Db {
         let id = core.store.versions.new_keyspace_id();
         let edit = KeyspaceEdit { id, record: Some(record.clone()), ..KeyspaceEdit::default() };
         core.log_and_apply(VersionEdit::of(edit), |_| ())?;
-        let mem = Arc::new(Memtable::new(core.committer.limits.memtable_capacity(0)));
-        let version = core.store.versions.version(id)?;
-        let tables = core.caches.tables.clone();
-        let keyspace = KeyspaceState::new(id, record, in_force, tables, mem, version, Ages::default());
+        let (stock, version) = (core.caches.stock.clone(), core.store.versions.version(id)?);
+        let keyspace = KeyspaceState::new(id, record, in_force, stock, version, Ages::default());
         let keyspace = Arc::new(keyspace);
         core.committer.add_keyspace(keyspace.clone(), None);
         core.keyspaces.insert(keyspace.clone());
+        core.share_memory(false);
         Ok(Keyspace::new(self.default.handle.clone(), keyspace))
     }
 
@@ -252,8 +250,6 @@ impl Db {
             .inspect_err(|_| end(false))?;
         // Remove it from the committer first. After that, none of its memtables can be sealed any more.
         core.committer.remove_keyspace(keyspace.id);
-        let sealed: usize = keyspace.sealed().iter().map(|s| s.mem.size()).sum();
-        core.committer.backpressure.remove_sealed_bytes(sealed);
         drop(bypass);
         core.keyspaces.remove(name);
         keyspace.forget_contents();
@@ -330,7 +326,7 @@ impl Keyspace {
         }
         state.change_options(record, in_force);
         core.reader.iter().for_each(|reader| reader.show(&core.keyspaces, core.committer.visible()));
-        core.committer.workers.wake();
+        core.wake_for(&state);
         Ok(())
     }
 }

@@ -267,7 +267,7 @@ fn shorten_log(core: &Core, replayed: usize) {
     core.remove_old_segments();
     if replayed > REPLAYED_SEGMENTS {
         // The store opens even if this fails. It can be read, and reports why it cannot be written.
-        let _ = core.all_keyspaces().iter().try_for_each(|keyspace| {
+        let _ = core.committer.unflushed_keyspaces().iter().try_for_each(|keyspace| {
             // The segments of earlier openings may have taken the room for this flush, and only it frees
             // them.
             core.store.disk.lower_floor();
@@ -279,7 +279,7 @@ fn shorten_log(core: &Core, replayed: usize) {
 
 /// The keyspaces to flush at a close, if the next opening would take long to replay their memtables.
 fn worth_a_flush(core: &Core) -> Option<Vec<Arc<KeyspaceState>>> {
-    let mut keyspaces = core.all_keyspaces();
+    let mut keyspaces = core.committer.unflushed_keyspaces();
     keyspaces.retain(|keyspace| keyspace.has_sealed() || !keyspace.memtable().is_empty());
     let bytes = core.committer.backpressure.active_bytes() + core.committer.backpressure.sealed_bytes();
     let is_worth = bytes >= WORTH_A_FLUSH.max(keyspaces.len() * WORTH_A_TABLE) && !core.settings.is_in_memory;

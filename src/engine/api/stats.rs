@@ -90,6 +90,9 @@ pub struct Stats {
     pub memtable_bytes: u64,
     /// Bytes in memtables that wait to be flushed.
     pub sealed_bytes: u64,
+    /// About the memory of the keyspaces themselves: their state, the records of their tables, and what their
+    /// active memtables take beside the entries. The block cache leaves that much of the budget to them.
+    pub keyspace_bytes: u64,
     /// Snapshots that exist.
     pub snapshots: u64,
     /// When the oldest of them was taken, in milliseconds since 1970.
@@ -324,6 +327,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         prefix_filter_bytes: core.caches.tables.prefix_filter_bytes() as u64,
         memtable_bytes: core.committer.backpressure.active_bytes() as u64,
         sealed_bytes: backpressure.sealed_bytes() as u64,
+        keyspace_bytes: core.keyspace_bytes(),
         snapshots: core.snapshots.count() as u64,
         oldest_snapshot_millis: core.snapshots.earliest_millis(),
         oldest_wal_segment: core.committer.log.oldest_segment(),
@@ -403,8 +407,8 @@ impl fmt::Display for Stats {
         }
         write!(
             f,
-            "memtables: {} bytes active, {} bytes sealed; {} log segments; {} snapshots",
-            self.memtable_bytes, self.sealed_bytes, self.wal_segments, self.snapshots
+            "memtables: {} bytes active, {} bytes sealed; keyspaces: {} bytes; {} log segments; {} snapshots",
+            self.memtable_bytes, self.sealed_bytes, self.keyspace_bytes, self.wal_segments, self.snapshots
         )?;
         if let Some(BackupStats { lag, error, .. }) = &self.backup {
             write!(f, "\ncontinuous backup: {:.1} s behind", lag.as_secs_f64())?;

@@ -73,6 +73,7 @@ impl<'a> Bypass<'a> {
         let install = |versions: &[(KeyspaceId, Arc<Version>)]| {
             for (keyspace, (_, version)) in keyspaces.iter().zip(versions) {
                 keyspace.install_ingested(version.clone(), last);
+                core.keyspaces.agenda.mark(keyspace.id);
             }
         };
         let apply = || core.log_and_apply(edit, install);
@@ -98,7 +99,7 @@ pub(crate) fn flush_unlogged_writes(core: &Core) -> Result<()> {
 
 /// They share their syncs.
 fn flush_those(core: &Core, is_due: impl Fn(&KeyspaceState) -> bool) -> Result<()> {
-    let mut keyspaces = core.all_keyspaces();
+    let mut keyspaces = core.committer.unflushed_keyspaces();
     keyspaces.retain(|keyspace| !keyspace.is_dropped() && is_due(keyspace));
     if keyspaces.is_empty() { Ok(()) } else { flush_keyspaces(core, &keyspaces) }
 }

@@ -41,21 +41,24 @@ fn uses_estimates(keyspace: &KeyspaceState) -> bool {
     !is_up_to_fold && !matches!(keyspace.options().compaction, CompactionStrategy::Fifo { .. })
 }
 
-/// Estimates some tables of idle keyspaces. Returns whether there were any.
-pub(super) fn estimate_idle(core: &Core) -> bool {
+/// Estimates some tables of those of these keyspaces that are idle. Returns whether there were any.
+pub(super) fn estimate_idle(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> bool {
     let Some(_one) = std_try_lock(&core.locks.counting) else { return false };
     let (_survey, began) = (core.survey(), core.store.env.monotonic());
     let mut looked_at = 0;
-    for keyspace in core.all_keyspaces().iter().filter(|one| is_idle(core, one) && uses_estimates(one)) {
+    let idle = keyspaces.iter().enumerate().filter(|(_, one)| is_idle(core, one) && uses_estimates(one));
+    for (at, keyspace) in idle {
         let version = keyspace.version();
         // Ingested and attached tables have one version of each key, and are not opened for this alone.
         let wants_all = !version.values.is_empty() || keyspace.options.fold.is_some();
         let tables = version.tables().filter(|table| wants_all || table.min_seqno < table.max_seqno);
         for meta in keyspace.estimates.missing(&version, tables) {
             keyspace.estimates.note(&meta, estimate(core, keyspace, &version, &meta));
+            core.keyspaces.agenda.mark(keyspace.id);
             looked_at += 1;
             if looked_at == TABLES_AT_ONCE || core.store.env.monotonic().saturating_sub(began) > TIME_AT_ONCE
             {
+                keyspaces[at..].iter().for_each(|left| core.keyspaces.agenda.mark(left.id));
                 return true;
             }
         }

@@ -21,7 +21,7 @@ use crate::job::JobKind;
 use crate::keyspaces::{KeyspaceState, Sealed};
 use crate::lock_order::Guard;
 use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
-use crate::sorted::{FlatMap, sort_by_key};
+use crate::sorted::FlatMap;
 use crate::store::{Core, ttl};
 use crate::sync::std_lock;
 use crate::tables::UnsyncedTable;
@@ -69,7 +69,7 @@ impl KeyspaceFlush<'_> {
 /// Flushes the sealed memtables of one keyspace, or of several if they are small. Returns whether there were
 /// any.
 pub(super) fn flush_pending(core: &Core) -> Result<bool> {
-    let mut waiting = waiting_keyspaces(core);
+    let waiting = core.committer.sealed_keyspaces(MAX_TOGETHER);
     if waiting.is_empty() {
         return Ok(false);
     }
@@ -77,46 +77,16 @@ pub(super) fn flush_pending(core: &Core) -> Result<bool> {
         // Seal the active memtables too, so that the flush leaves out entries that were deleted in the
         // meantime.
         waiting.iter().for_each(|keyspace| core.committer.seal(keyspace.id));
-    } else if seal_small(core) {
-        waiting = waiting_keyspaces(core);
     }
     let enough = core.committer.limits.memtable_bytes / 2;
     let mut bytes = 0;
-    let together = waiting.iter().take(MAX_TOGETHER).take_while(|keyspace| {
+    let together = waiting.iter().take_while(|keyspace| {
         let before = bytes;
         bytes += keyspace.sealed().iter().map(|s| s.mem.size()).sum::<usize>();
         before == 0 || bytes <= enough
     });
     let together = together.count();
     flush_together(core, &waiting[..together])
-}
-
-/// In the order of their seals. Otherwise a busy keyspace could always go first, while the memtable of a
-/// quiet one keeps ever more of the log.
-fn waiting_keyspaces(core: &Core) -> Vec<Arc<KeyspaceState>> {
-    let keyspaces = core.all_keyspaces().into_iter();
-    let mut waiting = Vec::from_iter(keyspaces.filter_map(|one| Some((one.sealed().first()?.seqno, one))));
-    sort_by_key(&mut waiting, |(seqno, _)| *seqno);
-    waiting.into_iter().map(|(_, keyspace)| keyspace).collect()
-}
-
-/// If the sealed memtables are small and the active ones have nearly reached their limit, seals the largest
-/// active ones too. Returns whether both conditions held.
-fn seal_small(core: &Core) -> bool {
-    let (backpressure, limit) = (&core.committer.backpressure, core.committer.limits.memtable_bytes);
-    if backpressure.sealed_bytes() > limit / 8 || backpressure.active_bytes() < limit / 8 * 7 {
-        return false;
-    }
-    let keyspaces = core.all_keyspaces();
-    let mut sizes: Vec<_> = keyspaces.iter().map(|one| (one.memtable().size(), one.id)).collect();
-    sort_by_key(&mut sizes, |(bytes, _)| std::cmp::Reverse(*bytes));
-    for (_, id) in sizes.into_iter().take_while(|(bytes, _)| *bytes > 0) {
-        if backpressure.sealed_bytes() >= limit / 2 {
-            break;
-        }
-        core.committer.seal(id);
-    }
-    true
 }
 
 /// Seals and flushes a keyspace, so that everything written before is in tables.
@@ -129,7 +99,10 @@ pub(crate) fn flush_keyspaces(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> 
     flush_in_passing(core, keyspaces)?;
     // Not earlier: the compaction of L0 would begin without the last run, and that run would cost a second
     // compaction.
-    keyspaces.iter().for_each(|keyspace| keyspace.activity.note_seal(false));
+    for keyspace in keyspaces.iter().filter(|keyspace| keyspace.activity.has_filled()) {
+        keyspace.activity.note_seal(false);
+        core.keyspaces.agenda.mark(keyspace.id);
+    }
     core.committer.workers.wake();
     Ok(())
 }
@@ -296,11 +269,9 @@ fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
     }
     let is_space_scarce = core.space().is_some_and(|space| !space.is_enough_for(0));
     core.note_failure(core.committer.leave_idle_segment(is_space_scarce))?;
-    let flushed: FlatMap<KeyspaceId, usize> =
-        flushes.iter().map(|flush| (flush.keyspace.id, flush.sealed.len())).collect();
     // The MANIFEST may only name segments that exist. The segment that records are appended to may have no
     // file yet.
-    let oldest = core.committer.oldest_needed_segment(&flushed).min(core.store.versions.newest_wal());
+    let oldest = core.committer.oldest_needed_segment(&counts(flushes)).min(core.store.versions.newest_wal());
     if core.committer.log.keeps_changes.load(Ordering::SeqCst) {
         // A subscription reads the log. So a power loss must not leave entries in tables that the log has
         // lost.
@@ -311,6 +282,11 @@ fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
     let lsn = flushes.iter().flat_map(|flush| &flush.sealed).map(|sealed| sealed.lsn).max();
     core.committer.write_to_os(lsn.unwrap_or(0).min(core.committer.unwritten_end()))?;
     Ok(oldest)
+}
+
+/// The number of memtables of each keyspace.
+fn counts(flushes: &[KeyspaceFlush<'_>]) -> FlatMap<KeyspaceId, usize> {
+    flushes.iter().map(|flush| (flush.keyspace.id, flush.sealed.len())).collect()
 }
 
 /// Records the tables in the MANIFEST, shows them to readers, and releases the memtables.
@@ -342,6 +318,7 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
     };
     let flushed: Vec<_> = flushes.iter().map(|flush| (&**flush.keyspace, flush.sealed.len())).collect();
     install(core, edit, &flushed)?;
+    core.committer.note_flushed(&counts(flushes));
     if let Some(last) = flushes.iter().flat_map(|flush| &flush.sealed).map(|sealed| sealed.at).max() {
         core.committer.put_off_sync(last);
     }
@@ -350,7 +327,8 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
     let tables: u64 = flushes.iter().map(|flush| flush.added.len() as u64).sum();
     // One sync for each table, one for their directory and one for the MANIFEST.
     core.store.metrics.write.fsyncs.add(tables + u64::from(tables > 0) + 1);
-    core.committer.backpressure.remove_sealed_bytes(flushes.iter().map(KeyspaceFlush::memory).sum());
+    let sealed = flushes.iter().flat_map(|flush| &flush.sealed);
+    core.committer.backpressure.remove_sealed_bytes(sealed.map(|sealed| sealed.mem.weight()).sum());
     keep_arena(core, flushes);
     core.remove_old_segments();
     core.replenish(0);
@@ -404,7 +382,7 @@ mod tests {
             if matches!(event, Event::FlushBegin { .. })
                 && let Some(db) = std_lock(&its_db).take()
             {
-                while compact_once(db.core(), Caller::Background).unwrap() {}
+                while compact_once(db.core(), Caller::Background, &db.core().all_keyspaces()).unwrap() {}
             }
         };
         let builder = Db::builder().env(Arc::new(SimEnv::new())).memory_budget(2 << 20);

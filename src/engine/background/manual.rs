@@ -93,7 +93,7 @@ pub(crate) fn compact_range(
         }
         let has_worked = interrupts::go_on(step(core, keyspace, &mut plan));
         // Background work may have waited for the claim or for the threads.
-        core.committer.workers.wake();
+        core.wake_for(keyspace);
         if !has_worked? {
             break;
         }

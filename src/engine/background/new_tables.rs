@@ -74,6 +74,7 @@ pub(super) fn install(core: &Core, edit: VersionEdit, flushed: &[(&KeyspaceState
     let installed = core.store.versions.log_and_apply(edit, |versions| {
         for ((keyspace, sealed), (_, version)) in flushed.iter().zip(versions) {
             keyspace.install(version.clone(), *sealed);
+            core.keyspaces.agenda.mark(keyspace.id);
         }
     });
     if let Err(Error::ReadOnly { .. }) = installed {

@@ -11,6 +11,7 @@ use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
 use crate::sorted::sort_by_key;
 use crate::store::Core;
+use crate::sync::std_lock;
 use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,6 +102,6 @@ pub(super) fn rewrite(core: &Core, keyspace: &Arc<KeyspaceState>, pick: Pick) ->
     let began = core.store.env.monotonic();
     let done = run_pick(core, keyspace, pick, 1);
     let now = core.store.env.monotonic();
-    keyspace.old_tables.pause_until(now + now.saturating_sub(began) * PAUSE);
+    *std_lock(&core.timing.rewrites_resume_at) = now + now.saturating_sub(began) * PAUSE;
     done
 }

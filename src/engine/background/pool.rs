@@ -15,7 +15,7 @@ use crate::sorted::sort_by_key;
 use crate::store::{Core, Settings, Shared, SharedMemory};
 use crate::sync::std_lock;
 use crate::tables::Cache;
-use crate::workers::{Fetchers, Task, Workers, stand_in};
+use crate::workers::{Fetchers, Sweep, Task, Workers, stand_in};
 use crate::write::limits::WriteLimits;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -30,6 +30,9 @@ use std::time::{Duration, Instant};
 
 /// How often a writer that waits for flushes looks again.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
+
+/// The threads poll two hundred stores a second.
+const PERIOD: Duration = Duration::from_millis(5);
 
 thread_local! {
     static IS_IN_POOL: Cell<bool> = const { Cell::new(false) };
@@ -70,18 +73,34 @@ struct PoolState {
 
 /// The stores, by their numbers in the queue.
 #[derive(Default)]
-struct Members(Mutex<BTreeMap<u64, Weak<Core>>>);
+struct Members {
+    by_number: Mutex<BTreeMap<u64, Weak<Core>>>,
+    for_tasks: Mutex<Sweep<u64>>,
+    for_syncs: Mutex<Sweep<u64>>,
+}
+
+/// Those of the `stores` that are not closed.
+fn open(stores: Vec<Weak<Core>>) -> Vec<Arc<Core>> {
+    stores.iter().filter_map(Weak::upgrade).filter(|core| core.store.health.check_open().is_ok()).collect()
+}
 
 impl Members {
-    /// The stores that are not closed.
     fn all(&self) -> Vec<Arc<Core>> {
-        let mut stores: Vec<_> = std_lock(&self.0).values().filter_map(Weak::upgrade).collect();
-        stores.retain(|core| core.store.health.check_open().is_ok());
-        stores
+        let all = std_lock(&self.by_number).values().cloned().collect();
+        open(all)
+    }
+
+    /// The next stores of one of the sweeps.
+    fn next(&self, sweep: &Mutex<Sweep<u64>>) -> Vec<Arc<Core>> {
+        let next = {
+            let all = std_lock(&self.by_number);
+            std_lock(sweep).advance(&all, LocalEnv.monotonic(), PERIOD).into_iter().cloned().collect()
+        };
+        open(next)
     }
 
     fn get(&self, store: u64) -> Option<Arc<Core>> {
-        let core = std_lock(&self.0).get(&store)?.upgrade();
+        let core = std_lock(&self.by_number).get(&store)?.upgrade();
         core.filter(|core| core.store.health.check_open().is_ok())
     }
 }
@@ -161,14 +180,15 @@ impl Pool {
 
     /// Lets the threads serve a store until it is closed.
     pub(crate) fn join(&self, core: &Arc<Core>) {
-        std_lock(&self.0.members.0).insert(core.committer.workers.store, Arc::downgrade(core));
+        std_lock(&self.0.members.by_number).insert(core.committer.workers.store, Arc::downgrade(core));
         // Its recovered memtables may exceed the limit.
-        self.0.unchecked.fetch_add(self.0.limits.memtable_bytes, Relaxed);
+        let backpressure = &core.committer.backpressure;
+        self.0.unchecked.fetch_add(backpressure.active_bytes() + backpressure.sealed_bytes(), Relaxed);
     }
 
     /// Keeps the threads from a store that is closing, and waits for those that are at work on it.
     pub(crate) fn leave(&self, core: &Core) {
-        std_lock(&self.0.members.0).remove(&core.committer.workers.store);
+        std_lock(&self.0.members.by_number).remove(&core.committer.workers.store);
         core.locks.has_left.store(true, SeqCst);
         // A callback on a thread of the pool may close a store. That thread cannot wait for itself.
         if !IS_IN_POOL.get() {
@@ -248,7 +268,7 @@ fn start_thread(workers: Arc<Workers>, members: Arc<Members>, niceness: u8) -> s
             let has_worked = guarded(&core, || run_task(&core, task));
             Some((core, has_worked))
         };
-        serve(&workers.queue, || members.all(), step);
+        serve(&workers.queue, || members.next(&members.for_tasks), step);
     };
     LocalEnv.spawn("esker-pool", Box::new(work)).map(drop)
 }
@@ -260,11 +280,15 @@ fn serve_syncs(workers: &Workers, members: &Members) {
         // Nothing announces that a timed sync is due, or that a full disk has room again.
         if looked_at.elapsed() >= threads::LOOK_EVERY {
             looked_at = Instant::now();
-            members.all().iter().for_each(|core| core.committer.workers.wake_syncs());
+            workers.syncs.push_later_ones();
+            members.next(&members.for_syncs).iter().for_each(|core| core.committer.workers.wake_syncs());
         }
         for store in workers.syncs.take(threads::LOOK_EVERY.saturating_sub(looked_at.elapsed())) {
-            match members.get(store).filter(|core| core.committer.has_requests()) {
-                Some(core) => threads.run(&LocalEnv, Box::new(move || sync_step(&core))),
+            match members.get(store) {
+                Some(core) if core.committer.has_requests() => {
+                    threads.run(&LocalEnv, Box::new(move || sync_step(&core)));
+                }
+                Some(core) => finish_syncs(&core),
                 None => workers.syncs.finish(store),
             }
         }
@@ -275,6 +299,14 @@ fn sync_step(core: &Core) {
     let workers = &core.committer.workers;
     if guarded(core, || core.committer.serve_requests().unwrap_or(false)) {
         workers.wake_syncs();
+    }
+    finish_syncs(core);
+}
+
+fn finish_syncs(core: &Core) {
+    let workers = &core.committer.workers;
+    if core.committer.has_planned_sync() || core.store.health.is_short() {
+        workers.wake_syncs_later();
     }
     workers.syncs.finish(workers.store);
 }

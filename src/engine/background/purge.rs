@@ -32,21 +32,21 @@ pub(super) fn is_purged(keyspace: &KeyspaceState) -> bool {
     keyspace.purge_at.try_lock().is_none_or(|at| at.is_some())
 }
 
-/// Purges each keyspace in which a key has expired, once. Returns whether there was any work.
-pub(super) fn purge_due(core: &Core) -> bool {
+/// Purges each of these keyspaces in which a key has expired, once. Returns whether there was any work.
+pub(super) fn purge_due(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> bool {
     let (env, mut has_worked) = (&core.store.env, false);
-    for keyspace in core.all_keyspaces() {
+    for keyspace in keyspaces {
         // The lock keeps other threads from the same purge.
         let Some(mut purge_at) = keyspace.purge_at.try_lock() else { continue };
         // FIFO compaction never joins runs, so extra flushes would pile up small tables.
-        let Some(at) = purge_at.filter(|&at| at <= env.monotonic() && !is_fifo(&keyspace)) else { continue };
+        let Some(at) = purge_at.filter(|&at| at <= env.monotonic() && !is_fifo(keyspace)) else { continue };
         // Errors are not reported here, because reads and writes meet the same ones.
         let bytes = if at.is_zero() {
             // No writer has noted the expiries that were stored before the store was opened.
-            drop(note_stored_expiries(core, &keyspace));
+            drop(note_stored_expiries(core, keyspace));
             0
         } else if keyspace.next_expiry.load(Ordering::Relaxed) <= env.now_millis() {
-            purge(core, &keyspace).unwrap_or(0)
+            purge(core, keyspace).unwrap_or(0)
         } else {
             continue;
         };

@@ -16,7 +16,7 @@ use crate::workers::Lane;
 use std::sync::Arc;
 
 /// `compact_once` compacts one keyspace after another until the input tables total this many bytes. Only then
-/// does it rank all keyspaces by urgency again.
+/// does it rank the keyspaces by urgency again.
 const SMALL_JOBS: u64 = 1 << 20;
 
 /// What a keyspace proposes.
@@ -60,20 +60,21 @@ struct Scheduler<'a> {
     may_rewrite: bool,
 }
 
-/// Runs the most urgent compaction. After a small one, also runs the next most urgent ones, because ranking
-/// all keyspaces again would take longer. Returns whether there was any work.
-pub(crate) fn compact_once(core: &Core, caller: Caller) -> Result<bool> {
-    let (keyspaces, now) = (core.all_keyspaces(), core.store.env.monotonic());
+/// Runs the most urgent compaction of these keyspaces. After a small one, also runs the next most urgent
+/// ones, because ranking again would take longer. Returns whether there was any work.
+pub(crate) fn compact_once(core: &Core, caller: Caller, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool> {
     let scheduler = Scheduler {
         core,
         caller,
         expects_runs: keyspaces.iter().any(|keyspace| expects_runs(core, keyspace)),
         has_room: caller == Caller::Program || core.space().is_none_or(|space| !space.is_crowded()),
-        may_rewrite: !keyspaces.iter().any(|keyspace| keyspace.old_tables.is_paused(now)),
+        may_rewrite: core.store.env.monotonic() >= *std_lock(&core.timing.rewrites_resume_at),
     };
     let mut ranked: Vec<_> =
         keyspaces.iter().filter_map(|keyspace| Some((scheduler.score(keyspace)?, keyspace))).collect();
     sort_by(&mut ranked, |a, b| b.0.total_cmp(&a.0));
+    // A proposal stays on the agenda until a round finds it gone.
+    ranked.iter().for_each(|(_, keyspace)| core.keyspaces.agenda.mark(keyspace.id));
     let mut done = 0;
     for (score, keyspace) in ranked {
         if done >= SMALL_JOBS || (done > 0 && score == 0.0) {
@@ -129,7 +130,8 @@ impl Scheduler<'_> {
         let has_spare_thread = self.caller == Caller::Program
             || (self.has_room
                 && self.core.committer.workers.load().spare(Lane::Deeper, self.expects_runs) > 0);
-        if !has_spare_thread {
+        if !has_spare_thread && !keyspace.version().is_empty() {
+            self.core.keyspaces.agenda.mark(keyspace.id);
             self.core.committer.workers.defer();
         }
         let pick = with_pick_context(self.core, keyspace, |version, context| {
@@ -199,6 +201,8 @@ impl Scheduler<'_> {
                 run_within_space(core, keyspace, pick, threads).map(|()| true)
             }
         })?;
+        // Another thread's round may have taken the mark, and found no work beside this one.
+        core.keyspaces.agenda.mark(keyspace.id);
         Ok(if has_worked { bytes } else { 0 })
     }
 }

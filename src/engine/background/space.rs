@@ -7,7 +7,7 @@
 //!
 //! ```text
 //!   seal_for_space    seals a memtable whose deletes are worth a flush    then compaction drops the deleted entries
-//!                     seals logged memtables if the log is worth a flush  then the log is removed
+//!   seal_for_log      seals logged memtables if the log is worth a flush  then the log is removed
 //! ```
 //!
 //! None of these steps repeats its work without new writes, so a store without writes becomes idle.
@@ -31,6 +31,9 @@ const MIN_FREED: u64 = 64 << 10;
 /// Memtables are not flushed to remove a log that is shorter than this.
 const MIN_LOG: u64 = 1 << 20;
 
+/// Nor if it is shorter than this for each of them, because a table takes at least a block.
+const MIN_TABLE: u64 = 4 << 10;
+
 /// Deletes are worth a flush if they delete at least 1/`WORTH` of the tables' bytes. The compactions that
 /// follow are then worth it too.
 const WORTH: u64 = 10;
@@ -51,26 +54,29 @@ const HURRY: u64 = 16;
 /// How many range deletes are examined then.
 const LOOKED_AT: usize = 256;
 
-/// Seals memtables whose deletes are worth a flush, for space or for scans. Seals all logged ones if removing
-/// the log is worth a flush.
-pub(super) fn seal_for_space(core: &Core) {
-    let (_survey, now) = (core.survey(), core.store.env.monotonic());
-    let keyspaces = core.all_keyspaces();
-    for keyspace in &keyspaces {
+/// Seals those memtables of `keyspaces` whose deletes are worth a flush, for space or for scans.
+pub(super) fn seal_for_space(core: &Core, keyspaces: &[Arc<KeyspaceState>]) {
+    let _survey = core.survey();
+    for keyspace in keyspaces {
         let is_idle = is_idle(core, keyspace);
         if deletes_much(core, keyspace, is_idle) || slows_scans(keyspace) {
             core.committer.seal(keyspace.id);
         }
     }
-    let weight = |keyspace: &Arc<KeyspaceState>| {
-        let version = keyspace.version();
-        version.totals().bytes + version.value_tables().map(|table| table.size / CHEAPER).sum::<u64>()
-    };
-    let tables: u64 = keyspaces.iter().map(weight).sum();
-    if keyspaces.iter().all(|keyspace| keyspace.activity.idle_for(now) >= LOG_IDLE)
-        && core.committer.log_bytes() >= MIN_LOG.max(tables / WORTH_LOG)
-    {
-        let logged = keyspaces.iter().filter(|keyspace| keyspace.options.log);
+}
+
+/// Seals all logged memtables if removing the log is worth a flush.
+pub(super) fn seal_for_log(core: &Core) {
+    let (activity, now) = (&core.timing.activity, core.store.env.monotonic());
+    activity.note_newest(core.committer.visible(), now);
+    if activity.idle_for(now) < LOG_IDLE {
+        return;
+    }
+    let sums = core.store.versions.footprint().sums;
+    let tables = sums.bytes - sums.value_bytes + sums.value_bytes / CHEAPER;
+    let new_tables = core.committer.backpressure.memtables() as u64 * MIN_TABLE;
+    if core.committer.log_bytes() >= MIN_LOG.max(tables / WORTH_LOG).max(new_tables) {
+        let logged = core.committer.unflushed_keyspaces().into_iter().filter(|one| one.options.log);
         logged.for_each(|keyspace| core.committer.seal(keyspace.id));
     }
 }
@@ -86,9 +92,9 @@ fn slows_scans(keyspace: &KeyspaceState) -> bool {
 /// Seals memtables with expired entries, so that these entries leave the memory and the log even if nothing
 /// more is written. This happens to a keyspace at most once per time to live, because entries that are
 /// written after the flush live that long.
-pub(super) fn seal_expired(core: &Core) {
-    for keyspace in core.all_keyspaces() {
-        let horizon = ttl::horizon(core, &keyspace);
+pub(super) fn seal_expired(core: &Core, keyspaces: &[Arc<KeyspaceState>]) {
+    for keyspace in keyspaces {
+        let horizon = ttl::horizon(core, keyspace);
         let flushed =
             |id| core.store.versions.with_state(|state| state.keyspaces.get(id).map(|k| k.flushed_seqno));
         if horizon > 0 && flushed(&keyspace.id).is_some_and(|flushed| flushed < horizon) {

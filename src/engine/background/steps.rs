@@ -3,14 +3,24 @@
 use super::estimates::{estimate_idle, expects_runs};
 use super::flush::flush_pending;
 use super::prefix_filters::build_prefix_filters;
-use super::purge::purge_due;
+use super::purge::{is_purged, purge_due};
 use super::reclaim::{drop_dead_tables, reclaim_wanted};
 use super::removed_log::save_removed_log;
 use super::scheduler::{Caller, compact_once};
-use super::space::{seal_expired, seal_for_space};
+use super::space::{seal_expired, seal_for_log, seal_for_space};
 use crate::error::Result;
+use crate::keyspaces::KeyspaceState;
 use crate::store::{Core, ttl};
-use crate::workers::Task;
+use crate::workers::{FEW, Task};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// The keyspaces that a step looks at.
+#[derive(Clone, Copy)]
+enum Reach {
+    Agenda,
+    All,
+}
 
 /// Does one piece of background work. Returns whether there was any.
 pub(crate) fn step(core: &Core) -> Result<bool> {
@@ -20,14 +30,16 @@ pub(crate) fn step(core: &Core) -> Result<bool> {
     if core.committer.workers.stepped && core.committer.serve_requests()? {
         return Ok(true);
     }
-    Ok(flush_step(core)? || compact_step(core, Caller::Program)?)
+    let step = |reach| Ok(flush_step(core, reach)? || compact_step(core, Caller::Program, reach)?);
+    // The program may ask whether anything at all is due.
+    Ok(step(Reach::Agenda)? || (core.keyspaces.len() > FEW && step(Reach::All)?))
 }
 
 /// Does a task of the queue. Returns whether there was any work.
 pub(super) fn run_task(core: &Core, task: Task) -> bool {
     let done = match task {
-        Task::Flush(_) => flush_step(core),
-        Task::Compaction(_) => compact_step(core, Caller::Background),
+        Task::Flush(_) => flush_step(core, Reach::Agenda),
+        Task::Compaction(_) => compact_step(core, Caller::Background, Reach::Agenda),
     };
     // A failure was reported. The work is repeated later, for example when a full disk has space again.
     done.unwrap_or(false)
@@ -35,7 +47,7 @@ pub(super) fn run_task(core: &Core, task: Task) -> bool {
 
 /// Does one piece of the work that writers may wait for: prepares the next log segment if necessary, and
 /// flushes memtables. Returns whether there was a flush.
-fn flush_step(core: &Core) -> Result<bool> {
+fn flush_step(core: &Core, reach: Reach) -> Result<bool> {
     free_for_log(core);
     if core.directory.watch(&core.committer, core.settings.stop_if_removed) {
         save_removed_log(core)?;
@@ -52,25 +64,30 @@ fn flush_step(core: &Core) -> Result<bool> {
     if flush_pending(core)? {
         return Ok(true);
     }
-    seal_expired(core);
-    seal_for_space(core);
+    let keyspaces = match reach {
+        Reach::Agenda => core.keyspaces.for_flushes(core.store.env.monotonic()),
+        Reach::All => core.all_keyspaces(),
+    };
+    seal_expired(core, &keyspaces);
+    seal_for_space(core, &keyspaces);
+    seal_for_log(core);
     flush_pending(core)
 }
 
 /// Purges expired keys, and runs the compactions that are needed most. If there are none, estimates dead
 /// space. Returns whether there was any work.
-fn compact_step(core: &Core, caller: Caller) -> Result<bool> {
+fn compact_step(core: &Core, caller: Caller, reach: Reach) -> Result<bool> {
     core.store.health.check_writable()?;
     // The thread that flushes may be busy.
     core.committer.prepare_next_segment()?;
     core.committer.trim_closed_segments();
-    for keyspace in core.all_keyspaces() {
-        match ttl::follow_clock(core, &keyspace) {
-            // The work below may free space.
-            Err(error) if error.is_shortage() => {}
-            followed => followed?,
-        }
-    }
+    let marked = core.keyspaces.agenda.len();
+    let keyspaces = match reach {
+        Reach::Agenda => core.keyspaces.for_compactions(core.store.env.monotonic()),
+        Reach::All => core.all_keyspaces(),
+    };
+    let has_left_marks = core.keyspaces.agenda.len() > 0 && keyspaces.len() < core.keyspaces.len();
+    watch_expiry(core, &keyspaces)?;
     reclaim_wanted(core)?;
     let is_paused = || core.store.disk.is_paused();
     if is_paused() {
@@ -80,19 +97,40 @@ fn compact_step(core: &Core, caller: Caller) -> Result<bool> {
         }
     } else {
         // Some purge may always be due, so a compaction follows in the same step.
-        let has_purged = purge_due(core);
+        let has_purged = purge_due(core, &keyspaces);
         let has_filtered = build_prefix_filters(core);
-        if compact_once(core, caller)? || estimate_idle(core) || has_purged || has_filtered {
+        let has_worked = compact_once(core, caller, &keyspaces)? || estimate_idle(core, &keyspaces);
+        if has_worked || has_purged || has_filtered {
             return Ok(true);
         }
     }
-    if !core.all_keyspaces().iter().any(|keyspace| expects_runs(core, keyspace)) {
+    // Keyspaces that wait for a thread are marked again, so only a shorter agenda is progress.
+    if has_left_marks && core.keyspaces.agenda.len() < marked {
+        return Ok(true);
+    }
+    if !keyspaces.iter().any(|keyspace| expects_runs(core, keyspace)) {
         core.committer.spare.release();
     }
     core.share_memory(true);
     core.remove_obsolete();
     core.replenish(0);
     Ok(false)
+}
+
+/// Notes whether anything expires in these keyspaces, and lets their ages follow the clock.
+fn watch_expiry(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<()> {
+    let has_expiry = keyspaces.iter().any(|one| one.ttl_buckets.has_ttl() || is_purged(one));
+    if has_expiry || keyspaces.len() == core.keyspaces.len() {
+        core.timing.has_expiry.store(has_expiry, Ordering::Relaxed);
+    }
+    for keyspace in keyspaces {
+        match ttl::follow_clock(core, keyspace) {
+            // The rest of the step may free space.
+            Err(error) if error.is_shortage() => {}
+            followed => followed?,
+        }
+    }
+    Ok(())
 }
 
 /// A store that is read-only for lack of space still removes what nobody needs. Only durable edits have made

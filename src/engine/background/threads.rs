@@ -1,16 +1,15 @@
 //! [`Threads`]: the background threads of a store, and the loop that each of them runs.
 
 use super::admission::renew_allowance;
-use super::purge::is_purged;
 use super::scrub::scrub_step;
 use super::steps::run_task;
 use crate::error::{Error, Result};
-use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::workers::{Queue, Task, stand_in};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Once};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -143,7 +142,7 @@ fn run(core: &Arc<Core>, after_work: impl Fn()) {
     serve(&core.committer.workers.queue, || vec![core.clone()], step);
 }
 
-/// Takes tasks until the queue is stopped, and queues all `stores` from time to time. `step` runs a task. It
+/// Takes tasks until the queue is stopped, and polls some `stores` from time to time. `step` runs a task. It
 /// returns its store, unless that is gone, and whether there was any work.
 pub(super) fn serve(
     queue: &Queue,
@@ -176,6 +175,7 @@ pub(super) fn serve(
 /// Whether work may become due without a write. Nothing wakes a thread when entries expire, or when a full
 /// disk has space again.
 fn is_timed(core: &Core) -> bool {
-    let expires = |one: &Arc<KeyspaceState>| one.ttl_buckets.has_ttl() || is_purged(one);
-    core.store.health.is_short() || core.store.disk.is_full() || core.all_keyspaces().iter().any(expires)
+    core.store.health.is_short()
+        || core.store.disk.is_full()
+        || core.timing.has_expiry.load(Ordering::Relaxed)
 }

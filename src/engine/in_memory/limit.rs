@@ -277,7 +277,7 @@ impl Limit {
             keyspaces.iter().for_each(|keyspace| keyspace.claims.wait_for_running());
             core.store.health.check_writable()?;
             // This does nothing if a background thread was faster. The compaction is then still due.
-            background::compact_once(core, background::Caller::Program)?;
+            background::compact_once(core, background::Caller::Program, &keyspaces)?;
         }
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! [`Activity`]: whether a keyspace fills its memtables, and how long it has been without writes.
+//! [`Activity`]: whether a keyspace fills its memtables, and how long it or its store has been without
+//! writes.
 
 use esker_table::SeqNo;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,7 +20,7 @@ pub(crate) struct Activity {
 
 impl Activity {
     /// Takes the sequence number of the newest write.
-    pub(super) fn note_newest(&self, newest: SeqNo, now: Duration) {
+    pub(crate) fn note_newest(&self, newest: SeqNo, now: Duration) {
         if self.newest.fetch_max(newest, Ordering::Relaxed) < newest
             || self.written_at.load(Ordering::Relaxed) == 0
         {
@@ -28,7 +29,7 @@ impl Activity {
     }
 
     /// Lets all writes so far count as long ago.
-    pub(super) fn note_rest(&self) {
+    pub(crate) fn note_rest(&self) {
         self.has_filled.store(false, Ordering::Relaxed);
         self.rested_before.store(self.newest.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }

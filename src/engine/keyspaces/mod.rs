@@ -3,6 +3,7 @@
 //! Writers seal its memtables, background work installs its tables, and readers pin its read state.
 
 mod activity;
+mod agenda;
 mod backlog;
 mod claims;
 mod debt;
@@ -15,8 +16,10 @@ mod old_tables;
 mod old_versions;
 mod pace;
 mod state;
+mod stock;
 mod unreadable_tables;
 
+pub(crate) use activity::Activity;
 #[cfg(all(test, not(loom)))]
 pub(crate) use backlog::Backlog;
 pub(crate) use estimates::Estimate;
@@ -24,3 +27,4 @@ pub(crate) use map::{KeyspaceMap, Keyspaces};
 pub(crate) use min_end::len_after;
 pub(crate) use pace::{Cause, Memtables, Pace};
 pub(crate) use state::{KeyspaceState, Sealed};
+pub(crate) use stock::Stock;

@@ -5,15 +5,12 @@ use crate::manifest::{FileMeta, Version};
 use crate::sync::std_lock;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 /// The old tables of one keyspace.
 #[derive(Debug)]
 pub(crate) struct OldTables {
     /// The numbers of the old tables that were not checked yet.
     unchecked: Mutex<BTreeSet<u64>>,
-    /// Rewriting of old tables is paused until this time on the environment's clock.
-    resume_at: Mutex<Duration>,
 }
 
 impl OldTables {
@@ -21,7 +18,7 @@ impl OldTables {
     /// was opened.
     pub(crate) fn new(version: &Version) -> OldTables {
         let numbers = version.tables().map(|table| table.number);
-        OldTables { unchecked: Mutex::new(numbers.collect()), resume_at: Mutex::default() }
+        OldTables { unchecked: Mutex::new(numbers.collect()) }
     }
 
     /// The old tables that still exist and were not checked yet.
@@ -40,14 +37,5 @@ impl OldTables {
 
     pub(crate) fn note_checked(&self, number: u64) {
         std_lock(&self.unchecked).remove(&number);
-    }
-
-    /// Whether old tables must not be rewritten yet.
-    pub(crate) fn is_paused(&self, now: Duration) -> bool {
-        now < *std_lock(&self.resume_at)
-    }
-
-    pub(crate) fn pause_until(&self, time: Duration) {
-        *std_lock(&self.resume_at) = time;
     }
 }

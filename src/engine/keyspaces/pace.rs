@@ -77,8 +77,10 @@ impl Memtables {
     #[inline]
     pub(crate) fn pace(self, flush_rate: u64) -> Pace {
         let Memtables { sealed_bytes, sealed_limit, active_bytes, active_limit } = self;
-        // Active memtables count only while sealed ones wait to be flushed, because both use memory then.
-        if sealed_bytes == 0 || (sealed_bytes <= sealed_limit / 2 && active_bytes <= active_limit / 2) {
+        // Active memtables count only during a large flush. Those of many keyspaces are always nearly full.
+        if sealed_bytes <= active_limit / 3
+            || (sealed_bytes <= sealed_limit / 2 && active_bytes <= active_limit / 2)
+        {
             return Pace::Free;
         }
         let sealed = excess(sealed_bytes, (sealed_limit / 2, sealed_limit));

@@ -9,6 +9,7 @@ use super::lent::Lent;
 use super::min_end::MinEnd;
 use super::old_tables::OldTables;
 use super::old_versions::OldVersions;
+use super::stock::Stock;
 use super::unreadable_tables::UnreadableTables;
 use crate::error::Error;
 use crate::fork;
@@ -61,6 +62,16 @@ impl Layers {
         self.sealed.iter().rev().map(|sealed| sealed.mem.clone()).collect()
     }
 
+    /// Tells the gaps of a new active memtable. There are none if the `fold` may turn a delete into a value.
+    fn link_gaps(&mut self, fold: Option<&dyn Fold>) {
+        // The loom tests of the store disable gaps, because gaps would multiply the number of interleavings.
+        // Gaps have model tests of their own.
+        if fold.is_none_or(|fold| fold.keeps_deletes()) && cfg!(not(loom)) {
+            let gaps = self.context.gaps.take().map_or_else(|| Arc::new(Gaps::new()), |link| link.gaps);
+            self.context.gaps = Some(gaps.link(&self.mem));
+        }
+    }
+
     fn next_read_state(
         &mut self,
         views: Views,
@@ -107,12 +118,9 @@ pub(crate) struct KeyspaceState {
     current: RwLock<(Arc<KeyspaceRecord>, Arc<KeyspaceOptions>)>,
     /// The merge operator, for writers. It may be added, but is never replaced.
     pub(crate) operator: OnceLock<Arc<dyn MergeOperator>>,
-    cache: TableCache,
+    stock: Arc<Stock>,
     layers: Ranked<Layers, { rank::LAYERS }>,
     read: Pinned<ReadState>,
-    /// Key ranges in which readers found only deleted entries. `None` if there is a fold that may turn a
-    /// delete into a value.
-    gaps: Option<Arc<Gaps>>,
     /// Held during a flush of this keyspace.
     pub(crate) flushing: Ranked<(), { rank::FLUSHING }>,
     pub(crate) claims: Claims,
@@ -160,41 +168,37 @@ impl KeyspaceState {
         id: KeyspaceId,
         record: KeyspaceRecord,
         options: KeyspaceOptions,
-        cache: TableCache,
-        mem: Arc<Memtable>,
+        stock: Arc<Stock>,
         version: Arc<Version>,
         ages: Ages,
     ) -> KeyspaceState {
         let ttl_buckets = Arc::new(TtlBuckets::new(&ages, options.ttl_millis()));
-        KeyspaceState::with_buckets(id, record, options, cache, mem, version, ttl_buckets)
+        KeyspaceState::with_buckets(id, (Arc::new(record), stock.share(options)), stock, version, ttl_buckets)
     }
 
-    /// A state with other contents, and with the options and the TTL buckets of this one.
-    pub(crate) fn successor(&self, mem: Arc<Memtable>, version: Arc<Version>) -> KeyspaceState {
-        let (record, options) = self.record_and_options();
-        let (record, options) = (Arc::unwrap_or_clone(record), Arc::unwrap_or_clone(options));
-        let (cache, ttl_buckets) = (self.cache.clone(), self.ttl_buckets.clone());
-        KeyspaceState::with_buckets(self.id, record, options, cache, mem, version, ttl_buckets)
+    /// A state with other tables and no memtables, and with the options and the TTL buckets of this one.
+    pub(crate) fn successor(&self, version: Arc<Version>) -> KeyspaceState {
+        let (stock, ttl_buckets) = (self.stock.clone(), self.ttl_buckets.clone());
+        KeyspaceState::with_buckets(self.id, self.record_and_options(), stock, version, ttl_buckets)
     }
 
     fn with_buckets(
         id: KeyspaceId,
-        record: KeyspaceRecord,
-        options: KeyspaceOptions,
-        cache: TableCache,
-        mem: Arc<Memtable>,
+        (record, options): (Arc<KeyspaceRecord>, Arc<KeyspaceOptions>),
+        stock: Arc<Stock>,
         version: Arc<Version>,
         ttl_buckets: Arc<TtlBuckets>,
     ) -> KeyspaceState {
-        // The loom tests of the store disable gaps, because gaps would multiply the number of interleavings.
-        // Gaps have model tests of their own.
-        let keeps_deletes = options.fold.as_ref().is_none_or(|fold| fold.keeps_deletes());
-        let gaps = (keeps_deletes && cfg!(not(loom))).then(|| Arc::new(Gaps::new()));
-        gaps.iter().for_each(|gaps| mem.join(gaps));
         let context = ReadContext { operator: options.merge_operator.clone(), ..ReadContext::default() };
-        let layers = Layers { mem, sealed: VecDeque::new(), version, context };
-        let read = ReadState::new(layers.mem.clone(), Vec::new(), layers.version.clone(), &cache);
-        let read = Arc::new(read.within(layers.context.clone(), &ttl_buckets));
+        let mut layers = Layers { mem: stock.blank.clone(), sealed: VecDeque::new(), version, context };
+        if !layers.version.is_empty() {
+            layers.link_gaps(options.fold.as_deref());
+        }
+        let mut read = stock.unused.load();
+        if !layers.version.is_empty() || layers.context.operator.is_some() || ttl_buckets.can_expire() {
+            let own = ReadState::new(layers.mem.clone(), Vec::new(), layers.version.clone(), &stock.tables);
+            read = Arc::new(own.within(layers.context.clone(), &ttl_buckets));
+        }
         KeyspaceState {
             backlog: Backlog::new(&layers.version, &options.compaction),
             old_tables: OldTables::new(&layers.version),
@@ -209,8 +213,7 @@ impl KeyspaceState {
                 had_operator: record.merge_operator.is_some(),
             },
             operator: options.merge_operator.clone().map_or_else(OnceLock::new, OnceLock::from),
-            current: RwLock::new((Arc::new(record), Arc::new(options))),
-            cache,
+            current: RwLock::new((record, options)),
             layers: Ranked::new(layers),
             may_expire: AtomicBool::new(read.is_timed()),
             next_expiry: AtomicU64::new(u64::MAX),
@@ -219,8 +222,8 @@ impl KeyspaceState {
             manual_compactions: AtomicUsize::new(0),
             final_sizes: FinalSizes::default(),
             min_end: MinEnd::default(),
-            read: Pinned::new(read),
-            gaps,
+            read: stock.unused.sibling(read),
+            stock,
             flushing: Ranked::new(()),
             claims: Claims::default(),
             dropped: AtomicBool::new(false),
@@ -423,33 +426,43 @@ impl KeyspaceState {
     /// Releases the contents of a dropped keyspace. Readers in progress keep what they pinned.
     pub(crate) fn forget_contents(&self) {
         let mut layers = self.layers.lock();
-        layers.mem = Arc::new(Memtable::new(0));
+        layers.mem = self.blank_memtable();
         layers.sealed.clear();
-        layers.version = Arc::default();
+        layers.version = Version::empty();
         self.backlog.note_version(&layers.version);
-        let empty = ReadState::new(layers.mem.clone(), Vec::new(), layers.version.clone(), &self.cache);
-        self.read.store(Arc::new(empty));
+        self.read.store(self.stock.unused.load());
     }
 
     pub(crate) fn is_dropped(&self) -> bool {
         self.dropped.load(Ordering::Acquire)
     }
 
-    /// Makes `fresh` the active memtable. Queues the previous one, `sealed`, for a flush.
-    pub(crate) fn seal(&self, sealed: Sealed, fresh: Arc<Memtable>) {
-        self.gaps.iter().for_each(|gaps| fresh.join(gaps));
+    pub(crate) fn blank_memtable(&self) -> Arc<Memtable> {
+        self.stock.blank.clone()
+    }
+
+    /// Makes `next` the active memtable. The previous one is `sealed` and waits for a flush, or else `next`
+    /// has all its entries.
+    pub(crate) fn replace_memtable(&self, sealed: Option<Sealed>, next: Arc<Memtable>) {
         let mut layers = self.layers.lock();
-        layers.mem = fresh;
-        layers.sealed.push_back(sealed);
-        let state = self.read.load().with_memtables(layers.mem.clone(), layers.sealed_memtables());
-        self.read.store(Arc::new(state));
+        layers.mem = next;
+        layers.link_gaps(self.options.fold.as_deref());
+        layers.sealed.extend(sealed);
+        let (mem, gaps) = (layers.mem.clone(), layers.context.gaps.clone());
+        self.read.store(Arc::new(self.read.load().with_memtables(mem, layers.sealed_memtables(), gaps)));
     }
 
     /// Publishes a version with tables that were ingested, or made by another process. Must be called before
     /// `seqno`, the tables' sequence number, becomes visible.
     pub(crate) fn install_ingested(&self, version: Arc<Version>, seqno: SeqNo) {
-        self.gaps.iter().for_each(|gaps| gaps.forget(seqno));
-        self.layers.lock().context.ingested = seqno;
+        {
+            let mut layers = self.layers.lock();
+            if layers.context.gaps.is_none() {
+                layers.link_gaps(self.options.fold.as_deref());
+            }
+            layers.context.gaps.iter().for_each(|link| link.gaps.forget(seqno));
+            layers.context.ingested = seqno;
+        }
         self.install(version, 0);
     }
 
@@ -462,11 +475,6 @@ impl KeyspaceState {
         !self.layers.lock().sealed.is_empty()
     }
 
-    /// The oldest log segment that a sealed memtable needs. Ignores the `skip` oldest sealed memtables.
-    pub(crate) fn oldest_sealed_segment(&self, skip: usize) -> Option<u64> {
-        self.layers.lock().sealed.iter().skip(skip).filter_map(|s| s.first_segment).min()
-    }
-
     /// Publishes `version` to readers. Also drops the `flushed` oldest sealed memtables, whose entries are
     /// now in the version's tables.
     pub(crate) fn install(&self, version: Arc<Version>, flushed: usize) {
@@ -477,20 +485,21 @@ impl KeyspaceState {
         let mut layers = self.layers.lock();
         self.min_end.note_stored(&self.read_state());
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
+        layers.sealed.shrink_to_fit();
         self.kept_excess.store(0, Ordering::Relaxed);
         layers.context.flushed = newest.unwrap_or(layers.context.flushed);
-        if !Arc::ptr_eq(&layers.version, &version) {
+        if !Arc::ptr_eq(&layers.version, &version) && !layers.version.is_empty() {
             self.old_versions.add(&layers.version);
         }
         layers.version = version.clone();
         self.backlog.note_version(&version);
-        self.read.store(layers.next_read_state(views, &self.cache, &self.ttl_buckets));
+        self.read.store(layers.next_read_state(views, &self.stock.tables, &self.ttl_buckets));
     }
 
     /// Builds a read state from `layers` and publishes it to readers.
     fn show(&self, layers: &mut Layers) {
         let views = self.read_state().views_for(&layers.version);
-        self.read.store(layers.next_read_state(views, &self.cache, &self.ttl_buckets));
+        self.read.store(layers.next_read_state(views, &self.stock.tables, &self.ttl_buckets));
     }
 }
 

@@ -33,7 +33,7 @@ impl Keyspace {
     pub fn purge_expired_keys(&self) {
         if self.handle.limit.is_none() && !self.core().is_inherited() {
             self.state.purge_at.lock().get_or_insert(Duration::ZERO);
-            self.core().committer.workers.wake();
+            self.core().wake_for(&self.state);
         }
     }
 
@@ -81,7 +81,7 @@ impl Keyspace {
         let _ddl = core.locks.ddl.lock();
         self.state.pause(yes);
         core.committer.backpressure.progress.signal();
-        core.committer.workers.wake();
+        core.wake_for(&self.state);
         Ok(())
     }
 

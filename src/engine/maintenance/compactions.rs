@@ -183,6 +183,8 @@ impl Db {
         let (core, began) = (self.core(), Instant::now());
         core.store.health.check_open()?;
         core.all_keyspaces().iter().for_each(|keyspace| keyspace.note_rest(core.store.env.monotonic()));
+        core.timing.activity.note_newest(core.committer.visible(), core.store.env.monotonic());
+        core.timing.activity.note_rest();
         let is_running = || {
             let all = core.all_keyspaces();
             // An estimate may make a compaction due.

@@ -64,6 +64,6 @@ impl Keyspace {
             return;
         }
         self.state.unreadable.give_up(number);
-        self.core().committer.workers.wake();
+        self.core().wake_for(&self.state);
     }
 }

@@ -4,7 +4,7 @@
 
 use super::ages::{AgeSample, Ages};
 use super::file_meta::FileMeta;
-use crate::options::{Chosen, CompactionStrategy};
+use crate::options::{Choices, Chosen, CompactionStrategy};
 use esker_table::SeqNo;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -61,11 +61,11 @@ impl KeyspaceRecord {
         let given = KeyspaceRecord { own: limits.limits(), ..KeyspaceRecord::default() };
         let is_shorter = self.own.ttl.is_some() && keeps_less(given.ttl(), self.ttl());
         let is_smaller = self.own.compaction.is_some() && keeps_less(given.fifo_limit(), self.fifo_limit());
-        Chosen {
+        Chosen::from(Choices {
             ttl: given.own.ttl.filter(|_| is_shorter),
             compaction: given.own.compaction.filter(|_| is_smaller),
-            ..Chosen::default()
-        }
+            ..Choices::NONE
+        })
     }
 
     /// Its own options, the inherited ones, and the overruled ones.

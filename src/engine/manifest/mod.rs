@@ -20,6 +20,7 @@ mod data_file;
 mod edit;
 mod encoding;
 mod file_meta;
+mod footprint;
 mod inventory;
 mod limits;
 mod log;
@@ -38,6 +39,7 @@ pub(crate) use data_file::DataFile;
 pub(crate) use edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 pub(crate) use encoding::DecodeError;
 pub(crate) use file_meta::{FileGuard, FileMeta};
+pub(crate) use footprint::Footprint;
 #[cfg(test)]
 pub(crate) use log::encode_current;
 pub(crate) use log::{FIRST_MANIFEST, Loaded, decode_current, exists, read_current, replay};

@@ -22,6 +22,7 @@ use super::bypassed::Bypassed;
 use super::data_file::DataFile;
 use super::edit::{KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, Reclaim};
+use super::footprint::{Footprint, Footprints};
 use super::inventory::{Inventory, LostTable, MayLoseTables, check_len};
 use super::log::{self, FIRST_MANIFEST, Loaded, Manifest};
 use super::state::StoreState;
@@ -75,6 +76,7 @@ pub(crate) struct VersionSet {
     /// Locked before `state`, never after it.
     log: StdRanked<Log, { rank::MANIFEST }>,
     state: Mutex<StoreState>,
+    footprints: Mutex<Footprints>,
     next_file: AtomicU64,
     next_keyspace: AtomicU32,
     reclaim: Arc<Reclaim>,
@@ -145,6 +147,7 @@ impl VersionSet {
             log: StdRanked::new(log),
             next_file: AtomicU64::new(state.next_file),
             next_keyspace: AtomicU32::new(state.next_keyspace),
+            footprints: Mutex::new(Footprints::of(&state)),
             state: Mutex::new(state),
             reclaim: Arc::default(),
             left_tmp: Mutex::default(),
@@ -254,6 +257,7 @@ impl VersionSet {
             std::mem::swap(&mut *log, newer.log.get_mut());
         }
         *std_lock(&self.state) = std::mem::take(&mut std_lock(&newer.state));
+        *std_lock(&self.footprints) = std::mem::take(&mut std_lock(&newer.footprints));
         *std_lock(&self.left_tmp) = std::mem::take(&mut std_lock(&newer.left_tmp));
     }
 
@@ -361,6 +365,9 @@ impl VersionSet {
         self.publish_all(log, &unpublished)?;
         let versions: Vec<_> =
             checked.iter().filter_map(|(id, new)| Some((*id, Arc::clone(&new.as_ref()?.version)))).collect();
+        for (id, new) in &checked {
+            std_lock(&self.footprints).replace(*id, new.as_ref().map(|new| &*new.version));
+        }
         std_lock(&self.state).take(&edit, checked);
         Ok(versions)
     }
@@ -477,6 +484,11 @@ impl VersionSet {
     /// Calls `look` with the state. The closure must be short and must not call this set.
     pub(crate) fn with_state<T>(&self, look: impl FnOnce(&StoreState) -> T) -> T {
         look(&std_lock(&self.state))
+    }
+
+    /// The sums and maxima over all tables.
+    pub(crate) fn footprint(&self) -> Footprint {
+        std_lock(&self.footprints).total()
     }
 
     /// The version of a keyspace.

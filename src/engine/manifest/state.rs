@@ -138,12 +138,10 @@ impl StoreState {
             (None, Some(existing)) => existing.record.clone(),
             (None, None) => return Err(format!("keyspace {id} does not exist")),
         };
-        let empty = Version::default();
-        let before = existing.map_or(&empty, |k| &*k.version);
-        let version = match existing {
-            Some(k) if edit.removed.is_empty() && edit.added.is_empty() => Arc::clone(&k.version),
-            _ => Arc::new(before.apply(edit).map_err(|what| format!("keyspace {id}: {what}"))?),
-        };
+        let mut version = existing.map_or_else(Version::empty, |k| Arc::clone(&k.version));
+        if !edit.removed.is_empty() || !edit.added.is_empty() {
+            version = Arc::new(version.apply(edit).map_err(|what| format!("keyspace {id}: {what}"))?);
+        }
         let flushed = existing.map_or(0, |k| k.flushed_seqno);
         let flushed_seqno = edit.flushed_seqno.unwrap_or(0).max(flushed);
         let ages = match existing {

@@ -19,7 +19,7 @@ use super::value_table::ValueTable;
 use crate::sorted::{FlatMap, sort_by};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// The number of levels in a keyspace.
 pub(crate) const MAX_LEVELS: usize = 7;
@@ -92,6 +92,16 @@ impl Default for Version {
 }
 
 impl Version {
+    /// One without tables, which all keyspaces share until they get some.
+    pub(crate) fn empty() -> Arc<Version> {
+        static EMPTY: LazyLock<Arc<Version>> = LazyLock::new(Arc::default);
+        EMPTY.clone()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runs().next().is_none() && self.values.is_empty()
+    }
+
     /// The tables in the levels.
     pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
         self.levels.iter().flat_map(Level::tables)

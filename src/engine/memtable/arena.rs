@@ -2,7 +2,7 @@
 //!
 //! The arena is one anonymous memory map. The operating system zeroes each page on its first use. The global
 //! allocator might have to zero all memory up front, and an empty memtable would then take as much memory as
-//! a full one. Only a tiny arena lies on the heap, so that there is one even if the system refuses every map.
+//! a full one. Only a tiny arena lies on the heap, because a map takes several pages however little it holds.
 //!
 //! A *node* holds one entry. A *block* is a part of the tree that indexes the nodes. Blocks and nodes are
 //! allocated from the front of their areas, and freed only with the whole arena. Nodes are addressed in units
@@ -191,7 +191,7 @@ mod native {
     use std::io;
 
     /// An arena of at most this many bytes is tiny. Windows commits an arena's pages, so it has none.
-    const TINY: usize = if cfg!(windows) { 0 } else { 16 << 10 };
+    const TINY: usize = if cfg!(windows) { 0 } else { 40 << 10 };
 
     /// Owns zeroed memory.
     enum Memory {

@@ -43,7 +43,7 @@ use crate::pin::Pinned;
 use crate::sync::{Apart, AtomicU64, Mutex, Ordering, fence, lock, try_lock};
 use esker_table::key::compare_bytes;
 use esker_table::{SeqNo, Trailer};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// The maximum number of gaps. It is enough for a few dozen queues in a keyspace.
 const MAX_GAPS: usize = 256;
@@ -71,14 +71,14 @@ pub(crate) struct Gaps {
     /// The lowest bit says whether there is any gap. The other bits count the changes of `list`. Every put
     /// reads this.
     state: Apart<AtomicU64>,
-    list: Pinned<GapList>,
+    list: LazyLock<Pinned<GapList>>,
     changing: Mutex<GapsWriter>,
 }
 
 #[derive(Default)]
 struct GapsWriter {
     changes: u64,
-    /// Identifies the active memtable. `register_memtable` increments it.
+    /// Identifies the active memtable. [`Gaps::link`] increments it.
     memtable: u64,
     /// The sequence number of the tables that were ingested last, or 0 if none were since the store was
     /// opened. Gaps are not accepted from readers that do not see these tables.
@@ -129,10 +129,23 @@ struct Gap {
     cuts: u64,
 }
 
-/// A memtable's link to the gaps of its keyspace.
-pub(super) struct GapsLink {
-    gaps: Arc<Gaps>,
+/// The gaps of a keyspace, for the readers of one active memtable.
+#[derive(Clone)]
+pub(crate) struct GapsLink {
+    pub(crate) gaps: Arc<Gaps>,
     memtable: u64,
+}
+
+impl GapsLink {
+    /// Records a gap that a reader found. `memtables` are all memtables of its read state.
+    pub(crate) fn learn<'m>(
+        &self,
+        found: &FoundGap<'_>,
+        ingested: SeqNo,
+        memtables: impl Iterator<Item = &'m Arc<Memtable>>,
+    ) {
+        self.gaps.learn(found, (self.memtable, ingested), memtables);
+    }
 }
 
 /// A key range in which a reader found only deleted entries.
@@ -154,8 +167,7 @@ pub(crate) struct FoundGap<'a> {
 impl Gaps {
     /// Creates an empty set of gaps.
     pub(crate) fn new() -> Gaps {
-        let list = Pinned::new(Arc::default());
-        Gaps { state: Apart(AtomicU64::new(0)), list, changing: Mutex::default() }
+        Gaps { state: Apart(AtomicU64::new(0)), list: Pinned::lazy(), changing: Mutex::default() }
     }
 
     /// The current gaps. A reader must load its sequence number before this call, or it must not use the
@@ -169,8 +181,12 @@ impl Gaps {
         self.state.0.load(Ordering::Acquire) & 1 != 0
     }
 
-    /// Registers a new active memtable. Called before anybody writes to it.
-    pub(super) fn register_memtable(self: &Arc<Self>) -> GapsLink {
+    /// Makes `memtable` the active one. Called once, before writers get it.
+    pub(crate) fn link(self: &Arc<Self>, memtable: &Memtable) -> GapsLink {
+        // Other keyspaces have the same blank memtable.
+        if !memtable.is_blank() {
+            memtable.gaps.get_or_init(|| self.clone());
+        }
         let mut changing = lock(&self.changing);
         changing.memtable += 1;
         GapsLink { gaps: self.clone(), memtable: changing.memtable }
@@ -181,7 +197,9 @@ impl Gaps {
     pub(crate) fn forget(&self, seqno: SeqNo) {
         let mut changing = lock(&self.changing);
         changing.floor = seqno;
-        self.change(&mut changing, GapList::default());
+        if self.has_any() {
+            self.change(&mut changing, GapList::default());
+        }
     }
 
     /// Cuts the gaps that hold the keys of new puts. Called after their insert, and before they become
@@ -465,36 +483,11 @@ fn successor(key: &[u8]) -> Vec<u8> {
 }
 
 impl Memtable {
-    /// Registers this memtable with `gaps` as the keyspace's active memtable. Called before anybody writes to
-    /// it.
-    pub(crate) fn join(&self, gaps: &Arc<Gaps>) {
-        // Only the memtable's creator calls this, once.
-        let _ = self.gaps_link.set(gaps.register_memtable());
-    }
-
-    /// The gaps of the keyspace. `None` if the keyspace records none.
-    pub(crate) fn gaps(&self) -> Option<&Arc<Gaps>> {
-        self.gaps_link.get().map(|link| &link.gaps)
-    }
-
-    /// Records a gap that a reader found. `self` is the active memtable of the reader's read state, and
-    /// `memtables` are all memtables of that state.
-    pub(crate) fn learn_gap<'m>(
-        &self,
-        found: &FoundGap<'_>,
-        ingested: SeqNo,
-        memtables: impl Iterator<Item = &'m Arc<Memtable>>,
-    ) {
-        if let Some(link) = self.gaps_link.get() {
-            link.gaps.learn(found, (link.memtable, ingested), memtables);
-        }
-    }
-
     /// Cuts the gaps that hold keys which these new entries put.
     #[inline]
     pub(super) fn note_puts(&self, entries: &[NewEntry<'_>]) {
-        if let Some(link) = self.gaps_link.get() {
-            link.gaps.note_puts(entries);
+        if let Some(gaps) = self.gaps.get() {
+            gaps.note_puts(entries);
         }
     }
 

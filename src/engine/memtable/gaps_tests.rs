@@ -126,7 +126,7 @@ fn a_gap_is_confirmed_by_the_reader_that_has_shown_it() {
 fn what_a_reader_missed_is_no_gap() {
     let memtable = Arc::new(Memtable::new(1 << 20));
     let gaps = Arc::new(Gaps::new());
-    memtable.join(&gaps);
+    let link = gaps.link(&memtable);
     let put = |key: &[u8], seqno, kind| {
         memtable.insert(key, Trailer::new(seqno, kind), b"");
     };
@@ -139,7 +139,7 @@ fn what_a_reader_missed_is_no_gap() {
             millis: 0,
             generation: 0,
         };
-        memtable.learn_gap(&found, seqno, std::iter::once(&memtable));
+        link.learn(&found, seqno, std::iter::once(&memtable));
     };
     put(b"c", 1, Kind::Put);
     put(b"c", 2, Kind::Delete);
@@ -155,7 +155,7 @@ fn what_a_reader_missed_is_no_gap() {
     put(b"d", 5, Kind::Delete);
     put(b"c", 6, Kind::Delete);
     let next = Memtable::new(1 << 10);
-    next.join(&gaps);
+    gaps.link(&next);
     gaps.forget(6);
     learn("a", "f", 7);
     assert_eq!(around(&gaps, "c", 9), None);
@@ -165,10 +165,10 @@ fn what_a_reader_missed_is_no_gap() {
 fn a_gap_from_before_an_ingestion_comes_too_late() {
     let memtable = Arc::new(Memtable::new(1 << 10));
     let gaps = Arc::new(Gaps::new());
-    memtable.join(&gaps);
+    let link = gaps.link(&memtable);
     let learn = |seqno| {
         let found = FoundGap { start: b"a", end: b"f", steps: 20, seqno, millis: 0, generation: 0 };
-        memtable.learn_gap(&found, seqno, std::iter::once(&memtable));
+        link.learn(&found, seqno, std::iter::once(&memtable));
     };
     learn(5);
     assert!(around(&gaps, "c", 9).is_some());

@@ -266,9 +266,9 @@ fn loom_range_deletions_of_two_writers_all_count() {
 #[test]
 fn loom_a_gap_never_hides_a_put() {
     check(3, || {
-        let memtable = Arc::new(Memtable::new(0));
+        let memtable = Arc::new(Memtable::new(1 << 10));
         let gaps = Arc::new(Gaps::new());
-        memtable.join(&gaps);
+        let link = gaps.link(&memtable);
         let visible = Arc::new(AtomicU64::new(1));
         let (memtable2, visible2) = (memtable.clone(), visible.clone());
         let writer = thread::spawn(move || {
@@ -276,7 +276,7 @@ fn loom_a_gap_never_hides_a_put() {
             visible2.store(2, Ordering::Release);
         });
         let found = FoundGap { start: b"a", end: b"z", steps: 100, seqno: 1, millis: 0, generation: 0 };
-        memtable.learn_gap(&found, 0, std::iter::once(&memtable));
+        link.learn(&found, 0, std::iter::once(&memtable));
         let seqno = visible.load(Ordering::Acquire);
         let hidden = gaps.list().is_some_and(|list| list.around(b"k", seqno, 0, 0, &mut 0).is_some());
         assert!(seqno == 1 || !hidden);

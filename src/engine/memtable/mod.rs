@@ -24,13 +24,14 @@
 //!
 //! A memtable has a fixed capacity and frees no memory before it is dropped. Writers check its space before
 //! they write to the log. A memtable without space is *sealed*: a new one replaces it and takes the next
-//! writes.
+//! writes. Only a small one is copied into a larger one instead: see `growth`.
 
 mod arena;
 mod block;
 mod bloom;
 mod cursor;
 mod gaps;
+mod growth;
 mod inserter;
 mod range_delete_index;
 mod range_deletes;
@@ -44,7 +45,7 @@ mod loom_tests;
 mod tests;
 
 pub(crate) use cursor::MemtableCursor;
-pub(crate) use gaps::{FoundGap, GapList, Gaps};
+pub(crate) use gaps::{FoundGap, GapList, Gaps, GapsLink};
 pub(crate) use inserter::{ENTRY_BYTES, Inserter, Size};
 pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 pub(crate) use spare::Spare;
@@ -54,7 +55,6 @@ use arena::{Arena, Lender};
 use bloom::Filter;
 use esker_table::stripes::Stripes;
 use esker_table::{Found, LookupKey, SeqNo, Trailer};
-use gaps::GapsLink;
 use range_deletes::RangeDeletes;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -89,8 +89,8 @@ pub(crate) struct Memtable {
     capacity: usize,
     /// From this size on, the memtable asks for huge pages.
     huge_from: usize,
-    /// Refers to the keyspace's gaps, if it records any. Set when the memtable becomes active.
-    gaps_link: OnceLock<GapsLink>,
+    /// The keyspace's gaps, if it records any. Set when the memtable becomes active.
+    gaps: OnceLock<Arc<Gaps>>,
     /// Whether an entry has an expiry. Every read checks this, so it lies apart from the counters that each
     /// write changes.
     has_expiring: AtomicBool,
@@ -143,7 +143,7 @@ impl Memtable {
             empty,
             capacity,
             huge_from: huge_from(capacity),
-            gaps_link: OnceLock::new(),
+            gaps: OnceLock::new(),
             has_expiring: AtomicBool::new(false),
             deletes_passed: 0.into(),
             is_reused: false,

@@ -27,7 +27,7 @@ use crate::entry;
 use crate::pin::Pinned;
 use crate::sync::{AtomicUsize, Mutex, Ordering, try_lock};
 use esker_table::{SeqNo, Trailer};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// A writer builds a new run once this many tombstones are loose, that is, not in any run.
 #[cfg(not(loom))]
@@ -44,7 +44,7 @@ pub(super) struct RangeDeletes {
     arena: Arc<Arena>,
     /// A sentinel node on top of the stack. Its link refers to the youngest tombstone.
     top: Node,
-    runs: Pinned<Vec<IndexedRun>>,
+    runs: LazyLock<Pinned<Vec<IndexedRun>>>,
     /// The number of tombstones, and how many of them are in runs. The difference is only a hint.
     pushed: AtomicUsize,
     covered: AtomicUsize,
@@ -67,7 +67,7 @@ impl RangeDeletes {
         RangeDeletes {
             arena,
             top,
-            runs: Pinned::new(Arc::new(Vec::new())),
+            runs: Pinned::lazy(),
             pushed: AtomicUsize::new(0),
             covered: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),

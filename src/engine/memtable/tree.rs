@@ -70,7 +70,7 @@ const PARENT_LOCKS: usize = if cfg!(loom) { 2 } else { 64 };
 /// between one split and the next split at the same position. So all levels together have at most 0.34 blocks
 /// for each entry, even with those that were split. That is one for 164 bytes of the shortest entries.
 pub(super) fn blocks_for(bytes: usize) -> usize {
-    bytes / 128 + 64
+    bytes / 128 + 2
 }
 
 /// A concurrent B-tree that orders the entries of a memtable. See the module documentation.

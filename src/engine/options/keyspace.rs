@@ -1,6 +1,6 @@
 //! [`KeyspaceOptions`]: the options of a keyspace, and which of them were set.
 
-use super::{ByLevel, Chosen, CompactionStrategy, Compression, FifoTables};
+use super::{ByLevel, Choices, Chosen, CompactionStrategy, Compression, FifoTables};
 use crate::error::{Error, Result};
 use crate::hook::{CollectorFactory, CompactionFilter, Fold};
 use crate::operator::{MergeOperator, has_reserved_name};
@@ -131,20 +131,20 @@ impl KeyspaceOptions {
     ///   space.
     #[must_use]
     pub fn format(self, format: ByLevel<String>) -> Self {
-        self.with(Chosen { format: Some(format), ..Chosen::default() })
+        self.with(Choices { format: Some(format), ..Choices::NONE }.into())
     }
 
     /// Compression of data blocks, by level. Default: lz4 at every level.
     #[must_use]
     pub fn compression(self, compression: ByLevel<Compression>) -> Self {
-        self.with(Chosen { compression: Some(compression), ..Chosen::default() })
+        self.with(Choices { compression: Some(compression), ..Choices::NONE }.into())
     }
 
     /// The size of each table's filter in bits per key, by level. The filter rules out most absent keys. 0
     /// means no filter. Default 10.
     #[must_use]
     pub fn filter_bits(self, filter_bits: ByLevel<u32>) -> Self {
-        self.with(Chosen { filter_bits: Some(filter_bits), ..Chosen::default() })
+        self.with(Choices { filter_bits: Some(filter_bits), ..Choices::NONE }.into())
     }
 
     /// The size at which a data block is closed, in bytes before the block is compressed. Default 4096. In a
@@ -152,13 +152,13 @@ impl KeyspaceOptions {
     /// into pages.
     #[must_use]
     pub fn block_bytes(self, block_bytes: usize) -> Self {
-        self.with(Chosen { block_bytes: Some(block_bytes), ..Chosen::default() })
+        self.with(Choices { block_bytes: Some(block_bytes), ..Choices::NONE }.into())
     }
 
     /// When tables are compacted.
     #[must_use]
     pub fn compaction(self, compaction: CompactionStrategy) -> Self {
-        self.with(Chosen { compaction: Some(compaction), ..Chosen::default() })
+        self.with(Choices { compaction: Some(compaction), ..Choices::NONE }.into())
     }
 
     /// The age at which entries expire. By default they never do. Use
@@ -180,7 +180,7 @@ impl KeyspaceOptions {
     /// forward, all entries age by the same amount, and entries that become too old are lost.
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
-        self.with(Chosen { ttl: Some(Some(ttl)), ..Chosen::default() })
+        self.with(Choices { ttl: Some(Some(ttl)), ..Choices::NONE }.into())
     }
 
     /// Ends a [time to live](KeyspaceOptions::ttl) that was set before. Entries then live forever.
@@ -197,7 +197,7 @@ impl KeyspaceOptions {
     /// ```
     #[must_use]
     pub fn no_ttl(self) -> Self {
-        self.with(Chosen { ttl: Some(None), ..Chosen::default() })
+        self.with(Choices { ttl: Some(None), ..Choices::NONE }.into())
     }
 
     /// Whether writes go to the log. Without the log a crash loses all data that was not flushed, and
@@ -297,6 +297,40 @@ impl KeyspaceOptions {
         unrecorded(self) == unrecorded(other)
     }
 
+    /// Whether both are the same in everything, and have the very same hooks.
+    pub(crate) fn is_same_as(&self, other: &KeyspaceOptions) -> bool {
+        fn address<T: ?Sized>(hook: &Option<Arc<T>>) -> Option<*const ()> {
+            hook.as_ref().map(|hook| Arc::as_ptr(hook).cast())
+        }
+        fn parts(options: &KeyspaceOptions) -> impl PartialEq + '_ {
+            let KeyspaceOptions { values, chosen, chosen_log, by_name, keeps_values_inside, lacks_pointers } =
+                options;
+            let OptionValues {
+                format,
+                compression,
+                filter_bits,
+                block_bytes,
+                compaction,
+                ttl,
+                log,
+                filter,
+                merge_operator,
+                kind,
+                fold,
+                collector,
+                keep_unreadable,
+                fifo_tables,
+            } = values;
+            (
+                (chosen, chosen_log, by_name, keeps_values_inside, lacks_pointers),
+                (format, compression, filter_bits, block_bytes, compaction, ttl),
+                (log, kind, keep_unreadable, fifo_tables),
+                [address(filter), address(merge_operator), address(fold), address(collector)],
+            )
+        }
+        parts(self) == parts(other)
+    }
+
     /// Returns an error if an option is out of range or conflicts with another.
     pub(crate) fn check(&self) -> Result<()> {
         if !(64..=1 << 20).contains(&self.block_bytes) {
@@ -370,7 +404,7 @@ mod tests {
         assert!(KeyspaceOptions::new().chosen().is_empty());
         let default = KeyspaceOptions::new().block_bytes(4096).no_ttl();
         let chosen = default.chosen().clone();
-        assert_eq!((chosen.block_bytes, chosen.ttl, chosen.format), (Some(4096), Some(None), None));
+        assert_eq!((chosen.block_bytes, chosen.ttl, chosen.format.clone()), (Some(4096), Some(None), None));
     }
 
     #[test]
@@ -386,8 +420,8 @@ mod tests {
         assert_eq!(chosen.to_string(), said);
         let copy = KeyspaceOptions::new().block_bytes(100).with(chosen.clone());
         assert_eq!((copy.block_bytes, copy.ttl), (100, Some(Duration::from_secs(3))));
-        assert_eq!(copy.chosen().clone(), Chosen { block_bytes: Some(100), ..chosen.clone() });
+        assert_eq!(copy.chosen().clone(), Choices { block_bytes: Some(100), ..(*chosen).clone() }.into());
         let newer = KeyspaceOptions::new().no_ttl().chosen().clone();
-        assert_eq!(newer.over(&chosen), Chosen { ttl: Some(None), ..chosen });
+        assert_eq!(newer.over(&chosen), Choices { ttl: Some(None), ..(*chosen).clone() }.into());
     }
 }

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::fork::Origin;
 use crate::fs::Env;
 use crate::manifest::{SortedRun, Version};
-use crate::memtable::Memtable;
+use crate::memtable::{Gaps, GapsLink, Memtable};
 use crate::metrics::Metrics;
 use crate::operator::MergeOperator;
 use crate::tables::{SharedView, TableCache, TableSlot};
@@ -63,6 +63,8 @@ pub(crate) struct ReadContext {
     /// Counts the changes of the tables and of the time to live. Later generations may lack keys that no
     /// write has deleted.
     pub(crate) generation: u64,
+    /// `None` if the keyspace records no gaps, or has never had an entry.
+    pub(crate) gaps: Option<GapsLink>,
 }
 
 impl ReadState {
@@ -132,7 +134,12 @@ impl ReadState {
     }
 
     /// Returns a copy of this state with the same tables and the given memtables.
-    pub(crate) fn with_memtables(&self, mem: Arc<Memtable>, sealed: Vec<Arc<Memtable>>) -> ReadState {
+    pub(crate) fn with_memtables(
+        &self,
+        mem: Arc<Memtable>,
+        sealed: Vec<Arc<Memtable>>,
+        gaps: Option<GapsLink>,
+    ) -> ReadState {
         ReadState {
             sampled_at: Box::new(mem.entries().into()),
             mem,
@@ -141,16 +148,17 @@ impl ReadState {
             runs: self.runs.clone(),
             values: self.values.clone(),
             cache: self.cache.clone(),
-            context: self.context.clone(),
+            context: ReadContext { gaps, ..self.context.clone() },
             ttl_buckets: self.ttl_buckets.clone(),
             is_timed: self.is_timed,
             merged: MergedValues::default(),
         }
     }
 
-    /// The active memtable.
-    pub(crate) fn active(&self) -> &Arc<Memtable> {
-        &self.mem
+    /// The gaps of the keyspace, if it records any.
+    #[inline]
+    pub(crate) fn gaps(&self) -> Option<&Arc<Gaps>> {
+        self.context.gaps.as_ref().map(|link| &link.gaps)
     }
 
     pub(super) fn merged_values(&self) -> &MergedValues {

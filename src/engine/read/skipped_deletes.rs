@@ -109,7 +109,7 @@ impl SkippedDeletes {
     /// Whether a known gap holds `key`. A seek forwards then goes to [its end](Self::series_start) at once.
     #[inline]
     pub(crate) fn skips_seek(&mut self, key: &[u8]) -> bool {
-        self.state.active().gaps().is_some_and(|gaps| gaps.has_any()) && self.enter_gap(key, true)
+        self.state.gaps().is_some_and(|gaps| gaps.has_any()) && self.enter_gap(key, true)
     }
 
     pub(crate) fn series_start(&self) -> &[u8] {
@@ -197,7 +197,7 @@ impl SkippedDeletes {
 
     /// The gaps that this scan may use.
     fn gaps_by_now(&self) -> [Option<Arc<GapList>>; 2] {
-        let Some(gaps) = self.state.active().gaps() else { return [None, None] };
+        let Some(gaps) = self.state.gaps() else { return [None, None] };
         [self.snapshot.as_ref().and_then(|snapshot| snapshot.gaps(gaps).list()), gaps.list()]
     }
 
@@ -210,12 +210,12 @@ impl SkippedDeletes {
         let millis = if self.has_met_expired { self.point.millis } else { 0 };
         let generation = self.state.context.generation;
         let found = FoundGap { start, end, steps: self.steps, seqno: self.point.seqno, millis, generation };
-        let active = self.state.active();
-        if let (Some(snapshot), Some(gaps)) = (&self.snapshot, active.gaps()) {
-            snapshot.gaps(gaps).keep(&found);
+        let Some(link) = &self.state.context.gaps else { return };
+        if let Some(snapshot) = &self.snapshot {
+            snapshot.gaps(&link.gaps).keep(&found);
         }
         if self.snapshot.is_none() || self.state.has_memtables_since(found.seqno) {
-            active.learn_gap(&found, self.state.context.ingested, self.state.memtables());
+            link.learn(&found, self.state.context.ingested, self.state.memtables());
         }
     }
 }

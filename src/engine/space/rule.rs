@@ -42,6 +42,7 @@ pub(crate) struct Usage {
     pub(crate) unflushed: u64,
     /// The bytes that the memtables have taken since the store was opened.
     pub(crate) taken: u64,
+    /// The keyspaces that have a memtable, or may soon get one.
     pub(crate) keyspaces: u64,
     /// Whether replaced tables are still on the disk.
     pub(crate) has_replaced: bool,

@@ -1,8 +1,7 @@
 //! [`TableNeeds`]: what the tables of a store mean for its reserve.
 
 use super::reserve_file::{BLOCK, MIN_FLOOR};
-use crate::manifest::{SortedRun, Version};
-use std::sync::Arc;
+use crate::manifest::Footprint;
 
 /// What a delete takes in a table, beside its key.
 pub(crate) const DELETE_BYTES: u64 = 8;
@@ -29,26 +28,15 @@ pub(crate) struct TableNeeds {
 }
 
 impl TableNeeds {
-    /// Takes the versions of all keyspaces.
-    pub(crate) fn of(versions: &[Arc<Version>]) -> TableNeeds {
-        let runs = || versions.iter().flat_map(|version| version.runs());
-        let value_tables = || versions.iter().flat_map(|version| version.value_tables());
-        let largest = runs().map(|run| run.tables.extremes().max_size).max().unwrap_or(0);
-        let largest_values = value_tables().map(|table| table.size).max().unwrap_or(0);
-        let max_runs = versions.iter().map(|version| version.runs().count() as u64).max().unwrap_or(0);
-        let for_pieces = if largest == 0 { 0 } else { (max_runs.min(MAX_RUNS) + MORE_PIECES) * BLOCK };
-        let key_bytes = |run: &SortedRun| run.tables.first().map_or(0, |table| table.largest.len() as u64);
-        let deletes = |run: &SortedRun| {
-            let totals = run.tables.totals();
-            (totals.deletes + 2 * totals.range_tombstones) * (key_bytes(run) + DELETE_BYTES)
-        };
-        let records = |run: &SortedRun| run.tables.len() as u64 * (RECORD_BYTES + 2 * key_bytes(run));
-        let manifest = runs().map(records).sum::<u64>() + value_tables().count() as u64 * RECORD_BYTES;
-        let with_mirror = 2 * (manifest + versions.len() as u64 * RECORD_BYTES);
+    /// Takes the footprint of a store with so many keyspaces.
+    pub(crate) fn of(footprint: Footprint, keyspaces: u64) -> TableNeeds {
+        let Footprint { sums, largest_table, largest_value_table, most_runs } = footprint;
+        let for_pieces = if largest_table == 0 { 0 } else { (most_runs.min(MAX_RUNS) + MORE_PIECES) * BLOCK };
+        let with_mirror = 2 * ((sums.tables + keyspaces) * RECORD_BYTES + sums.bound_bytes);
         TableNeeds {
-            bytes: versions.iter().map(|version| version.bytes()).sum(),
-            for_compaction: largest + largest_values + for_pieces,
-            deletes: runs().map(deletes).sum(),
+            bytes: sums.bytes,
+            for_compaction: largest_table + largest_value_table + for_pieces,
+            deletes: sums.deleted_key_bytes + sums.deletes * DELETE_BYTES,
             floor: MIN_FLOOR + 2 * with_mirror,
         }
     }

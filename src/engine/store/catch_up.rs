@@ -77,7 +77,7 @@ fn follow_manifest(core: &Core, reader: &Reader, earlier: Option<Recovered>) -> 
     let state = set.state();
     let earlier = earlier.filter(|_| versions.with_state(|before| keeps_records(before, &state)));
     let mut recovered = earlier.unwrap_or_else(|| Recovered::new(settings));
-    recovered.take_keyspaces(&core.store.dir, settings, &core.formats, &set, &core.caches.tables)?;
+    recovered.take_keyspaces(&core.store.dir, settings, &core.formats, &set, &core.caches.stock)?;
     let retention = replay(core, &mut recovered, &set)?;
     check_names(core, &state)?;
     recovered.begin_ages(settings, &set);
@@ -127,8 +127,7 @@ fn check_names(core: &Core, state: &StoreState) -> Result<()> {
 /// Returns the old keyspaces.
 fn replace_keyspaces(core: &Core, recovered: &Recovered) -> KeyspaceMap {
     let (committer, new) = (&core.committer, Keyspaces::default());
-    core.all_keyspaces().iter().for_each(|keyspace| committer.remove_keyspace(keyspace.id));
-    committer.backpressure.remove_sealed_bytes(committer.backpressure.sealed_bytes());
+    committer.remove_all_keyspaces();
     recovered.hand_over(committer, &new);
     for keyspace in new.read().iter().filter(|keyspace| keyspace.operator.get().is_none()) {
         // The program may have given its operator after the opening.

@@ -13,9 +13,10 @@ use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs;
 use crate::fs::filename::FileName;
-use crate::keyspaces::{KeyspaceState, Keyspaces};
+use crate::keyspaces::{Activity, KeyspaceState, Keyspaces, Stock};
 use crate::lock_order::{Ranked, rank};
 use crate::manifest::{KeyspaceId, Version, VersionEdit};
+use crate::metrics;
 use crate::options::Durability;
 use crate::read::{ReadState, SnapshotGuard, SnapshotList};
 use crate::retention::Retention;
@@ -30,6 +31,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 use std::time::Duration;
+
+/// The block cache makes room for keyspaces in steps of 1/`CACHE_STEPS` of the budget.
+const CACHE_STEPS: u64 = 32;
 
 /// An open store. Shared by every handle and by the background threads.
 pub(crate) struct Core {
@@ -48,6 +52,7 @@ pub(crate) struct Core {
     pub(crate) formats: Arc<FormatRegistry>,
     pub(crate) caches: Caches,
     pub(crate) locks: Locks,
+    pub(crate) timing: Timing,
     pub(crate) compaction_rate: RateLimit,
     pub(crate) scrubber: Arc<Scrubber>,
     /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and
@@ -63,8 +68,20 @@ pub(crate) struct Core {
     pub(crate) settings: Settings,
 }
 
+/// What background work knows about the time.
+#[derive(Debug, Default)]
+pub(crate) struct Timing {
+    /// That of all keyspaces together.
+    pub(crate) activity: Activity,
+    /// Whether a keyspace has entries that expire, as far as the last rounds have seen.
+    pub(crate) has_expiry: AtomicBool,
+    /// Outdated tables are not rewritten before this time, by the environment's monotonic clock.
+    pub(crate) rewrites_resume_at: Mutex<Duration>,
+}
+
 /// The open tables and the cached blocks.
 pub(crate) struct Caches {
+    pub(crate) stock: Arc<Stock>,
     pub(crate) tables: TableCache,
     pub(crate) blocks: Arc<CachedBlocks>,
     /// The current capacity of the block cache.
@@ -126,7 +143,19 @@ impl Core {
     }
 
     pub(crate) fn all_keyspaces(&self) -> Vec<Arc<KeyspaceState>> {
-        self.keyspaces.read().iter().cloned().collect()
+        self.keyspaces.read().iter().inspect(|_| metrics::step()).cloned().collect()
+    }
+
+    /// Tells background work that a keyspace may need a compaction.
+    pub(crate) fn wake_for(&self, keyspace: &KeyspaceState) {
+        self.keyspaces.agenda.mark(keyspace.id);
+        self.committer.workers.wake();
+    }
+
+    /// About the memory of the keyspaces, beside the entries in their memtables and their open tables.
+    pub(crate) fn keyspace_bytes(&self) -> u64 {
+        Stock::memory_of(self.keyspaces.len() as u64, self.store.versions.footprint())
+            + self.committer.backpressure.overhead() as u64
     }
 
     /// Takes a snapshot of the present. A transaction passes `latest`: see [`SnapshotList::add`]. Its
@@ -149,18 +178,20 @@ impl Core {
         self.reader.as_ref().map(|reader| std_lock(&reader.replayed))
     }
 
-    /// Shrinks the block cache by the memory of sealed memtables or a spare arena, and by what is lent. Grows
-    /// it again only if `is_idle`, because a cache that shrinks and grows with every flush would lose its
-    /// history of evicted blocks.
+    /// Shrinks the block cache by the memory of sealed memtables or a spare arena, by that of the keyspaces,
+    /// and by what is lent. Grows it again only if `is_idle`, because a cache that shrinks and grows with
+    /// every flush would lose its history of evicted blocks.
     pub(crate) fn share_memory(&self, is_idle: bool) {
         // A shared cache keeps its size.
         if self.settings.cache.is_some() {
             return;
         }
+        let step = self.settings.memory_budget as u64 / CACHE_STEPS;
+        let others =
+            self.keyspace_bytes() / step * step + self.caches.lent_bytes.load(Ordering::Relaxed) as u64;
         let mut share = std_lock(&self.caches.block_bytes);
         let sealed = self.committer.backpressure.sealed_bytes().max(self.committer.spare.bytes());
-        let bytes = cache_bytes(self.settings.memory_budget, sealed);
-        let bytes = bytes.saturating_sub(self.caches.lent_bytes.load(Ordering::Relaxed) as u64);
+        let bytes = cache_bytes(self.settings.memory_budget, sealed).saturating_sub(others);
         if bytes < *share || (is_idle && bytes > *share) {
             *share = bytes;
             self.caches.blocks.resize(bytes);
@@ -169,12 +200,10 @@ impl Core {
 
     /// Chooses how tables are read, and how much space they need. Called when the set of tables has changed.
     pub(crate) fn note_tables(&self) {
-        let _survey = self.survey();
-        let versions: Vec<_> = self.all_keyspaces().iter().map(|keyspace| keyspace.version()).collect();
-        self.store.disk.note_tables(TableNeeds::of(&versions));
-        let tables = versions.iter().map(|version| version.bytes()).sum();
+        let footprint = self.store.versions.footprint();
+        self.store.disk.note_tables(TableNeeds::of(footprint, self.keyspaces.len() as u64));
         let (env, mode) = (&self.store.env, self.caches.tables.read_mode());
-        mode.choose(tables, self.settings.memory_budget as u64, env.memory_limit());
+        mode.choose(footprint.sums.bytes, self.settings.memory_budget as u64, env.memory_limit());
         self.caches.blocks.set_scarce(mode.is_pread());
     }
 

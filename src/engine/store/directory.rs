@@ -79,7 +79,12 @@ pub(crate) fn remember(
     let dir = env.absolute(dir).unwrap_or_else(|_| dir.to_owned());
     let _forks = fork::hold_off();
     let mut opened = std_lock(&OPENED);
-    opened.retain(|store| store.handle.strong_count() > 0);
+    // A search at each opening would take quadratic time.
+    if opened.len() == opened.capacity() {
+        opened.retain(|store| store.handle.strong_count() > 0);
+        let open = opened.len();
+        opened.reserve(open);
+    }
     opened.push(Opened { dir, handle, origin: Origin::default(), snapshots: Arc::downgrade(snapshots) });
 }
 

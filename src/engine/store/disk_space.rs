@@ -14,6 +14,9 @@ use std::sync::atomic::Ordering;
 /// A message looks for links to this many tables, so that it stays cheap.
 const LOOKED_AT: usize = 16;
 
+/// More idle keyspaces than this get no memtable within one allowance, unless it is by one batch.
+const MORE_KEYSPACES: u64 = 1024;
+
 /// The words between the cause and the list of what holds the space.
 const HOLDERS: &str = "; tables take ";
 
@@ -31,6 +34,7 @@ impl Core {
         // In this order, a concurrent write or seal is counted twice rather than not at all.
         let taken = backpressure.taken_bytes();
         let unflushed = (backpressure.active_bytes() + backpressure.sealed_bytes()) as u64;
+        let keyspaces = keyspaces.min(backpressure.memtables() as u64 + MORE_KEYSPACES);
         Usage { unflushed, taken, keyspaces, has_replaced }
     }
 

@@ -12,7 +12,7 @@
 //!
 //! A reader takes no lock. It does steps 2 and 3 on an [image](Image) of the directory.
 
-use super::core::{Caches, Core, Locks};
+use super::core::{Caches, Core, Locks, Timing};
 use super::descent::Descent;
 use super::directory::{self, Directory, create_dir};
 use super::reader::Reader;
@@ -29,7 +29,7 @@ use crate::fs::filename::{FileName, LOST_AND_FOUND};
 use crate::fs::{DirLock, Env, LockMode, foreign};
 use crate::image::Image;
 use crate::key_file;
-use crate::keyspaces::Keyspaces;
+use crate::keyspaces::{Keyspaces, Stock};
 use crate::lock_order::Ranked;
 use crate::manifest::{self, KeyspaceEdit, LoadReport, VersionEdit, VersionSet};
 use crate::metrics::Metrics;
@@ -198,7 +198,7 @@ fn assemble(
     let (id, metrics) = (NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed), Arc::new(Metrics::default()));
     let caches = caches(&settings, dir, &set.keys, id, &registry, &metrics);
     let mut recovered = Recovered::new(&settings);
-    recovered.take_keyspaces(dir, &settings, &registry, &set, &caches.tables)?;
+    recovered.take_keyspaces(dir, &settings, &registry, &set, &caches.stock)?;
     if let Some(loaded) = &loaded {
         recovered.note_lost_tables(loaded);
     }
@@ -247,6 +247,7 @@ fn assemble(
         formats: registry,
         caches,
         locks: Locks::default(),
+        timing: Timing::default(),
         compaction_rate: settings.compaction_rate.clone().unwrap_or_default(),
         retention: Ranked::new(retention),
         backup_lag: Mutex::default(),
@@ -323,7 +324,13 @@ fn caches(
     let (env, registry) = (settings.env.clone(), registry.clone());
     let tables =
         TableCache::new(env, dir, keys, settings.table_io, registry, blocks.clone(), metrics.clone());
-    Caches { tables, blocks, block_bytes: Mutex::new(bytes), lent_bytes: Default::default() }
+    Caches {
+        stock: Stock::new(tables.clone()),
+        tables,
+        blocks,
+        block_bytes: Mutex::new(bytes),
+        lent_bytes: Default::default(),
+    }
 }
 
 /// The log segments that are not written any more, with their lengths.

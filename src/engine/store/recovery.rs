@@ -4,23 +4,21 @@
 use super::recorded;
 use super::settings::Settings;
 use crate::batch::{decode_payload, split_time};
-use crate::entry;
 use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
-use crate::keyspaces::{KeyspaceState, Keyspaces, Sealed};
+use crate::keyspaces::{KeyspaceState, Keyspaces, Sealed, Stock};
 use crate::manifest::{Ages, KeyspaceId, LoadReport, RecordedKeyspace, StoreState, VersionSet};
 use crate::memtable::{Memtable, Size};
 use crate::metrics;
-use crate::read::ReadState;
 use crate::record::LogEnd;
 use crate::sorted::FlatMap;
-use crate::tables::{FormatRegistry, TableCache};
+use crate::tables::FormatRegistry;
 use crate::wal::{self, TornLog};
 use crate::write::committer::Committer;
 use crate::write::limits::WriteLimits;
-use esker_table::{SeqNo, Slice, Trailer};
+use esker_table::{SeqNo, Trailer};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -139,12 +137,12 @@ impl Recovered {
         settings: &Settings,
         registry: &FormatRegistry,
         set: &VersionSet,
-        tables: &TableCache,
+        stock: &Arc<Stock>,
     ) -> Result<()> {
         let state = set.state();
         // Compactions need every format. A reader fails only where it meets such a table.
         if !settings.read_only {
-            state.tables().try_for_each(|meta| tables.check_format(meta))?;
+            state.tables().try_for_each(|meta| stock.tables.check_format(meta))?;
         }
         let defaults = recorded::last_defaults(state.keyspaces.values().map(|keyspace| &keyspace.record));
         self.keyspaces.retain(|id, _| state.keyspaces.contains_key(id));
@@ -162,9 +160,8 @@ impl Recovered {
             }
             let gets_ttl =
                 options.ttl.is_some() && keyspace.record.ttl().is_none() && !keyspace.record.keeps_ages;
-            let mem = Arc::new(Memtable::new(self.limits.memtable_capacity(0)));
             let (version, ages) = (keyspace.version.clone(), keyspace.ages.clone());
-            let state = KeyspaceState::new(id, record, options, tables.clone(), mem, version, ages);
+            let state = KeyspaceState::new(id, record, options, stock.clone(), version, ages);
             self.keyspaces
                 .insert(id, RecoveredKeyspace { gets_ttl, ..RecoveredKeyspace::new(state, keyspace) });
         }
@@ -230,8 +227,8 @@ impl Recovered {
 
     /// The oldest segment with entries that are in no table.
     pub(super) fn first_segment(&self) -> Option<u64> {
-        let sealed = |k: &RecoveredKeyspace| k.state.oldest_sealed_segment(0);
-        self.keyspaces.values().flat_map(|k| sealed(k).into_iter().chain(k.first_segment)).min()
+        let sealed = |k: &RecoveredKeyspace| k.state.sealed().into_iter().filter_map(|one| one.first_segment);
+        self.keyspaces.values().flat_map(|k| sealed(k).chain(k.first_segment)).min()
     }
 
     /// Inserts one commit into the memtables.
@@ -269,9 +266,6 @@ impl Recovered {
     /// Registers the keyspaces with the committer and with the store.
     pub(super) fn hand_over(&self, committer: &Committer, keyspaces: &Keyspaces) {
         for keyspace in self.keyspaces.values() {
-            for sealed in keyspace.state.sealed() {
-                committer.backpressure.add_sealed_bytes(sealed.mem.size());
-            }
             if keyspace.state.read_state().is_timed() {
                 keyspace.state.note_expiring();
             }
@@ -331,11 +325,12 @@ impl RecoveredKeyspace {
         if recorded.flushed_seqno == self.flushed_seqno {
             return Ok(());
         }
-        let unflushed = entries_after(&self.state.read_state(), recorded.flushed_seqno);
-        let mem = Arc::new(Memtable::new(limits.memtable_capacity(0)));
-        let mut next = RecoveredKeyspace::new(self.state.successor(mem, recorded.version.clone()), recorded);
-        for (key, trailer, value) in unflushed {
-            next.insert(oldest_segment, &key, trailer, &value, limits)?;
+        let mut next = RecoveredKeyspace::new(self.state.successor(recorded.version.clone()), recorded);
+        let sealed = self.state.sealed().into_iter().map(|sealed| sealed.mem);
+        for memtable in sealed.chain([self.state.memtable()]) {
+            memtable.replay_after(recorded.flushed_seqno, |(key, trailer, value)| {
+                next.insert(oldest_segment, key, trailer, value, limits).map(drop)
+            })?;
         }
         *self = next;
         Ok(())
@@ -353,7 +348,10 @@ impl RecoveredKeyspace {
         metrics::step();
         let size = Size::of((key, trailer, value));
         let mut mem = self.state.memtable();
-        if mem.size() >= limits.memtable_bytes || !mem.has_room_for(size) {
+        if !mem.has_room_for(size) && mem.grows_for(size.bytes) {
+            mem = Arc::new(mem.grown(size.bytes, |bytes| limits.memtable_capacity(bytes))?);
+            self.state.replace_memtable(None, mem.clone());
+        } else if mem.size() >= limits.memtable_bytes || !mem.has_room_for(size) {
             let fresh = Arc::new(Memtable::try_new(limits.memtable_capacity(size.bytes))?);
             let sealed = Sealed {
                 seqno: mem.max_seqno(),
@@ -363,7 +361,7 @@ impl RecoveredKeyspace {
                 first_segment: self.first_segment.take(),
                 last_unlogged: None,
             };
-            self.state.seal(sealed, fresh.clone());
+            self.state.replace_memtable(Some(sealed), fresh.clone());
             mem = fresh;
         }
         self.first_segment.get_or_insert(segment);
@@ -371,25 +369,4 @@ impl RecoveredKeyspace {
         self.bytes += size.bytes;
         Ok(size.bytes)
     }
-}
-
-/// The keys, trailers and values in the memtables that are newer than `seqno`, in the order in which they
-/// were written.
-fn entries_after(state: &ReadState, seqno: SeqNo) -> Vec<(Slice, Trailer, Slice)> {
-    let mut entries = Vec::new();
-    for memtable in state.memtables().filter(|memtable| memtable.max_seqno() > seqno) {
-        let mut cursor = memtable.cursor();
-        let mut is_valid = cursor.first();
-        while is_valid {
-            if cursor.trailer().seqno() > seqno {
-                entries.push((cursor.key_slice(), cursor.trailer(), cursor.value_slice()));
-            }
-            is_valid = cursor.next();
-        }
-        for (start, end, at) in memtable.range_deletes().filter(|&(_, _, at)| at > seqno) {
-            entries.push((start.to_vec().into(), entry::range_delete(at), end.to_vec().into()));
-        }
-    }
-    entries.sort_unstable_by_key(|(_, trailer, _)| trailer.seqno());
-    entries
 }

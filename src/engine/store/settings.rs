@@ -209,6 +209,7 @@ impl Settings {
         let for_a_seal = (memtable_bytes(of_memtables) as u64 / 4).max(MIN_SEGMENT);
         WriteLimits {
             memtable_bytes: memtable_bytes(of_memtables),
+            overhead_bytes: of_memtables / 4,
             sealed_bytes: of_memtables / 3,
             // A batch is one record of the log.
             batch_bytes: (budget / 2).min(MAX_PAYLOAD_LEN - MAX_TIME_HEADER_LEN),

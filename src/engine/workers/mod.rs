@@ -7,6 +7,7 @@ mod queue;
 mod side_by_side;
 mod signal;
 pub(crate) mod stand_in;
+mod sweep;
 mod syncs;
 
 pub(crate) use awaited::Awaited;
@@ -15,6 +16,7 @@ pub(crate) use load::{Lane, Load};
 pub(crate) use queue::{Queue, Task};
 pub(crate) use side_by_side::{run_parts, side_by_side};
 pub(crate) use signal::Signal;
+pub(crate) use sweep::{FEW, Sweep};
 pub(crate) use syncs::Syncs;
 
 use crate::fs::Background;
@@ -192,6 +194,13 @@ impl Workers {
     pub(crate) fn wake_syncs(&self) {
         if self.are_shared {
             self.syncs.push(self.store);
+        }
+    }
+
+    /// The same, at the pool's next look.
+    pub(crate) fn wake_syncs_later(&self) {
+        if self.are_shared {
+            self.syncs.push_later(self.store);
         }
     }
 

@@ -17,6 +17,7 @@ pub(crate) struct Syncs {
 struct State {
     waiting: BTreeSet<u64>,
     served: BTreeSet<u64>,
+    later: BTreeSet<u64>,
 }
 
 impl Syncs {
@@ -28,12 +29,23 @@ impl Syncs {
         }
     }
 
+    /// Queues a store at the next call of [`push_later_ones`](Syncs::push_later_ones).
+    pub(crate) fn push_later(&self, store: u64) {
+        std_lock(&self.state).later.insert(store);
+    }
+
+    /// Only the thread that takes the stores may call this.
+    pub(crate) fn push_later_ones(&self) {
+        let State { waiting, later, .. } = &mut *std_lock(&self.state);
+        waiting.append(later);
+    }
+
     /// Waits for stores, for at most `limit`. The caller must [`finish`](Syncs::finish) each.
     pub(crate) fn take(&self, limit: Duration) -> Vec<u64> {
         let is_idle = |state: &mut State| state.waiting.is_subset(&state.served);
         let waited = self.changed.wait_timeout_while(std_lock(&self.state), limit, is_idle);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        let State { waiting, served } = &mut *state;
+        let State { waiting, served, .. } = &mut *state;
         waiting.extract_if(.., |&store| served.insert(store)).collect()
     }
 

@@ -11,6 +11,7 @@
 
 use super::limits::WriteLimits;
 use super::schedule::Schedule;
+use super::unflushed::Unflushed;
 use crate::batch::Ops;
 use crate::context::StoreContext;
 use crate::entry::Entry;
@@ -44,12 +45,16 @@ pub(crate) type Step<'a> = &'a dyn Fn() -> Result<bool>;
 /// Slows or stops writers. See the head of this file.
 pub(crate) struct Backpressure {
     store: Arc<StoreContext>,
-    keyspaces: Arc<Keyspaces>,
+    pub(super) keyspaces: Arc<Keyspaces>,
     workers: Arc<Workers>,
     limits: WriteLimits,
     filled: Apart<Filled>,
-    /// Bytes in sealed memtables that are not flushed yet.
+    /// Bytes in sealed memtables that are not flushed yet, with their overheads.
     sealed_bytes: AtomicUsize,
+    /// The overheads of the active memtables.
+    overhead: AtomicUsize,
+    /// The number of active and sealed memtables, without the blank one.
+    memtables: AtomicUsize,
     /// One for each cause, and for a debt one for each keyspace. So no write queues behind those of another
     /// keyspace that is overrun.
     schedules: Mutex<FlatMap<(Cause, Option<KeyspaceId>), Schedule>>,
@@ -129,6 +134,8 @@ impl Backpressure {
             limits,
             filled: Apart::default(),
             sealed_bytes: AtomicUsize::new(0),
+            overhead: AtomicUsize::new(0),
+            memtables: AtomicUsize::new(0),
             schedules: Mutex::default(),
             opened: Instant::now(),
             stopped: Mutex::default(),
@@ -280,11 +287,12 @@ impl Backpressure {
         };
         self.counters.slowed.fetch_add(1, Ordering::Relaxed);
         if self.workers.stepped {
+            self.call_for_help(keyspace);
             std_lock(&self.schedules).clear();
             return step().map(|_| ());
         }
         let began = self.store.env.monotonic();
-        self.workers.wake();
+        self.call_for_help(keyspace);
         while let Some(left) = (now + wait).checked_sub(self.opened.elapsed()) {
             let seen = self.progress.count();
             if self.pace(keyspace) == Pace::Free || self.store.health.check_writable().is_err() {
@@ -292,11 +300,16 @@ impl Backpressure {
             }
             self.progress.wait(seen, Some(left));
         }
-        if self.pace(None) == Pace::Free {
-            std_lock(&self.schedules).clear();
+        if self.pace(keyspace) == Pace::Free {
+            std_lock(&self.schedules).remove(&queue);
         }
         self.note_stall(why.words(), began);
         Ok(())
+    }
+
+    fn call_for_help(&self, keyspace: Option<&KeyspaceState>) {
+        keyspace.inspect(|keyspace| self.keyspaces.agenda.hurry(keyspace.id));
+        self.workers.wake();
     }
 
     #[cold]
@@ -315,8 +328,8 @@ impl Backpressure {
                 self.store.disk.check()?;
             }
             check_room(keyspace)?;
+            self.call_for_help(Some(keyspace));
             if !self.workers.stepped {
-                self.workers.wake();
                 self.progress.wait(seen, None);
             } else if !step()? {
                 check_room(keyspace)?;
@@ -361,7 +374,27 @@ impl Backpressure {
         self.filled.0.active_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn add_sealed_bytes(&self, bytes: usize) {
+    /// Takes note that a memtable has come or gone. The caller holds the commit lock.
+    pub(super) fn note_memtables(&self, unflushed: &Unflushed) {
+        let before = self.overhead.swap(unflushed.overhead, Ordering::Relaxed);
+        if self.memtables.swap(unflushed.len(), Ordering::Relaxed) < unflushed.len() {
+            // Its flush will take a block on the disk, however little it holds.
+            let taken = self.taken_bytes() + unflushed.overhead.saturating_sub(before) as u64;
+            self.filled.0.taken_bytes.store(taken, Ordering::Relaxed);
+        }
+    }
+
+    /// The overheads of the active memtables, in bytes.
+    pub(crate) fn overhead(&self) -> usize {
+        self.overhead.load(Ordering::Relaxed)
+    }
+
+    /// The number of active and sealed memtables, without the blank one.
+    pub(crate) fn memtables(&self) -> usize {
+        self.memtables.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add_sealed_bytes(&self, bytes: usize) {
         self.sealed_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 

@@ -4,6 +4,7 @@ use super::hidden::KeyspaceBits;
 use super::log::LogBuffer;
 use super::options::WriteOptions;
 use super::publish_queue::Ticket;
+use super::unflushed::Unflushed;
 use crate::batch::{Op, Ops};
 use crate::conflicts::{ExpiryConflicts, ReadSet, RecentWrites, Searches};
 use crate::error::{Error, Result};
@@ -33,6 +34,7 @@ pub(crate) struct CommitState {
     pub(super) watches: Watches,
     /// The number of live `Pause` guards. Writers wait until it is zero.
     pub(super) pauses: u32,
+    pub(super) unflushed: Unflushed,
 }
 
 /// The memtable that receives a keyspace's writes.
@@ -154,9 +156,10 @@ pub(super) struct Needs {
 
 /// Why the memtables cannot take a write.
 pub(super) enum NotReady {
-    /// The keyspace's memtable must be sealed first: either the write does not fit, or a range delete covers
-    /// much of the memtable. The second field is the number of bytes that the write needs.
-    Full(KeyspaceId, usize),
+    /// A memtable lacks room.
+    Full,
+    /// A range delete of so many bytes covers much of the keyspace's memtable, which must be sealed first.
+    Covered(KeyspaceId, usize),
     Refused(Error),
 }
 
@@ -171,13 +174,15 @@ impl ActiveMemtable {
         }
     }
 
-    /// Gives its room to the part of a write. `segment` is the log segment that holds the write's record, or
-    /// `None` if the write is not logged.
+    /// Lets writers go on in `mem`. Returns the memtable that they had.
+    pub(super) fn switch_to(&mut self, mem: Arc<Memtable>) -> Arc<Memtable> {
+        self.shares = LazyStripes::default();
+        std::mem::replace(&mut self.mem, mem)
+    }
+
+    /// Gives its room to the part of a write.
     #[inline]
-    fn take_in(&mut self, part: &mut Part, first_seqno: SeqNo, segment: Option<u64>) {
-        if self.first_segment.is_none() {
-            self.first_segment = segment;
-        }
+    fn take_in(&mut self, part: &mut Part, first_seqno: SeqNo) {
         let share = self.shares.mine(|| Share::new(self.mem.clone())).clone();
         part.inserter = Some(Inserter::new(share, part.size, first_seqno + part.last));
     }
@@ -196,6 +201,7 @@ impl CommitState {
             expiry_conflicts: ExpiryConflicts::default(),
             watches: Watches::default(),
             pauses: 0,
+            unflushed: Unflushed::default(),
         }
     }
 
@@ -230,7 +236,11 @@ impl CommitState {
         // crash. The memtables of its unlogged keyspaces then depend on the log segment too.
         for part in demand.parts() {
             if let Some(active) = self.active.get_mut(&part.keyspace) {
-                active.take_in(part, after + 1, needs.logged.then_some(self.log.segment));
+                if active.first_segment.is_none() && needs.logged {
+                    active.first_segment = Some(self.log.segment);
+                    self.unflushed.note_logged(part.keyspace, self.log.segment);
+                }
+                active.take_in(part, after + 1);
                 self.active_bytes += part.size.bytes;
             }
         }
@@ -252,24 +262,27 @@ impl CommitState {
 
     #[inline]
     fn check_parts(&self, parts: &[Part], options: WriteOptions) -> Result<Needs, NotReady> {
-        let (mut needs, mut full) = (Needs { logged: false, dated: false }, None);
+        let (mut needs, mut is_full) = (Needs { logged: false, dated: false }, false);
         for part in parts {
             let active = self.active_in(part.keyspace)?;
             needs.logged |= active.keyspace.options.log && !options.unlogged;
             needs.dated |= active.keyspace.ttl_buckets.has_ttl();
-            if !active.mem.has_room_for(part.size) {
-                full = full.or(Some((part.keyspace, part.size.bytes)));
-            }
+            is_full |= !active.mem.has_room_for(part.size);
         }
         if !needs.logged && options.durability == Durability::Synced {
             let what =
                 "the keyspace or the write has no log: write with `Buffered`, and `flush` to make it durable";
             return Err(NotReady::Refused(Error::invalid("durability", what)));
         }
-        match full {
-            Some((keyspace, bytes)) => Err(NotReady::Full(keyspace, bytes)),
-            None => Ok(needs),
-        }
+        if is_full { Err(NotReady::Full) } else { Ok(needs) }
+    }
+
+    /// The keyspaces whose memtables lack room, each with the bytes that the write needs there.
+    pub(super) fn lacking_room(&self, demand: &mut Demand) -> Vec<(KeyspaceId, usize)> {
+        let lacks_room = |part: &&Part| {
+            self.active.get(&part.keyspace).is_some_and(|active| !active.mem.has_room_for(part.size))
+        };
+        demand.parts().iter().filter(lacks_room).map(|part| (part.keyspace, part.size.bytes)).collect()
     }
 
     /// Checks the range deletes, and tells the keyspaces of the expiries.
@@ -312,7 +325,7 @@ impl CommitState {
         if active.mem.entries() > COVERED_ENTRIES
             && active.mem.entries_between(op.key, op.value) > COVERED_ENTRIES
         {
-            return Err(NotReady::Full(op.keyspace, Size::of((op.key, op.trailer(0), op.value)).bytes));
+            return Err(NotReady::Covered(op.keyspace, Size::of((op.key, op.trailer(0), op.value)).bytes));
         }
         Ok(())
     }

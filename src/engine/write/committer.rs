@@ -21,6 +21,7 @@ use super::limits::WriteLimits;
 use super::log::{Log, Place, SyncRequests};
 use super::options::WriteOptions;
 use super::publish_queue::{PublishQueue, Ticket};
+use super::unflushed::Unflushed;
 use crate::batch::{MAX_TIME_HEADER_LEN, Ops};
 use crate::conflicts::{KeyLocks, ReadSet, Reservations};
 use crate::context::StoreContext;
@@ -306,7 +307,8 @@ impl Committer {
             match state.check(ops, demand, options) {
                 Ok(needs) => return Ok(needs),
                 Err(NotReady::Refused(error)) => return Err(error),
-                Err(NotReady::Full(id, bytes)) => self.make_room(state, id, bytes)?,
+                Err(NotReady::Full) => self.make_room_for(state, demand)?,
+                Err(NotReady::Covered(id, bytes)) => self.make_room(state, id, bytes)?,
             }
         }
     }
@@ -418,18 +420,42 @@ impl Committer {
         let mut state = self.state.lock();
         state.active_bytes += mem.size();
         self.backpressure.set_active_bytes(state.active_bytes);
+        for sealed in keyspace.sealed() {
+            self.backpressure.add_sealed_bytes(sealed.mem.weight());
+            state.unflushed.note_sealed(id, &sealed);
+        }
+        state.unflushed.note_switch(id, &keyspace.blank_memtable(), &mem);
+        first_segment.inspect(|&segment| state.unflushed.note_logged(id, segment));
+        self.backpressure.note_memtables(&state.unflushed);
         let mut active = ActiveMemtable::new(keyspace, mem);
         active.first_segment = first_segment;
         state.active.insert(id, active);
     }
 
-    /// Removes a dropped keyspace.
+    /// Removes a keyspace, with its memtables. No flush of it may be running.
     pub(crate) fn remove_keyspace(&self, id: KeyspaceId) {
         let mut state = self.state.lock();
         state.expiry_conflicts.forget(id);
-        if let Some(active) = state.active.remove(&id) {
-            self.remove_active_bytes(&mut state, active.mem.size());
+        let Some(ActiveMemtable { keyspace, mem, first_segment, .. }) = state.active.remove(&id) else {
+            return;
+        };
+        self.remove_active_bytes(&mut state, mem.size());
+        let sealed = keyspace.sealed();
+        self.backpressure.remove_sealed_bytes(sealed.iter().map(|sealed| sealed.mem.weight()).sum());
+        state.unflushed.note_switch(id, &mem, &keyspace.blank_memtable());
+        state.unflushed.note_dropped(id, first_segment, !sealed.is_empty());
+        self.backpressure.note_memtables(&state.unflushed);
+    }
+
+    /// Removes all keyspaces of a reader, whose memtables may have changed since they were added.
+    pub(crate) fn remove_all_keyspaces(&self) {
+        let state = &mut *self.state.lock();
+        for id in std::mem::take(&mut state.active).into_keys() {
+            state.expiry_conflicts.forget(id);
         }
+        state.unflushed = Unflushed::default();
+        self.remove_active_bytes(state, usize::MAX);
+        self.backpressure.remove_sealed_bytes(self.backpressure.sealed_bytes());
     }
 
     /// Takes note that a memtable of this size is no longer active.

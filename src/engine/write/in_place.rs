@@ -131,7 +131,7 @@ impl Committer {
         }
         let growing = {
             let state = self.state.lock();
-            let memtables = state.active.values().take(MAX_GROWING).map(|active| &active.mem);
+            let memtables = state.unflushed.active.iter().take(MAX_GROWING).map(|id| &state.active[id].mem);
             Vec::from_iter(memtables.filter(|memtable| memtable.takes_huge_pages()).cloned())
         };
         growing.iter().for_each(|memtable| memtable.populate_ahead());

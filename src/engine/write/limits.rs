@@ -5,6 +5,8 @@
 pub(crate) struct WriteLimits {
     /// When the active memtables together hold this much, the largest is sealed.
     pub(crate) memtable_bytes: usize,
+    /// The same when their [overheads](crate::memtable::Memtable::overhead) together are this large.
+    pub(crate) overhead_bytes: usize,
     /// Writers wait when sealed memtables together hold this much.
     pub(crate) sealed_bytes: usize,
     /// A larger batch is refused. Single operations have limits of their own.

@@ -19,7 +19,8 @@ pub(crate) mod submitted;
 mod sync_thread;
 mod timed_sync;
 pub(crate) mod unbounded_deletes;
-pub(crate) mod validation;
+pub(crate) mod unflushed;
+mod validation;
 mod watching;
 mod write_through;
 

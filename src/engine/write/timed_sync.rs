@@ -25,6 +25,11 @@ impl Committer {
     pub(super) fn plan_sync(&self) {
         lock(&self.requests.state).sync_at = Some(self.store.env.monotonic() + self.sync_delay());
         self.requests.changed.notify_one();
+        self.workers.wake_syncs_later();
+    }
+
+    pub(crate) fn has_planned_sync(&self) -> bool {
+        lock(&self.requests.state).sync_at.is_some()
     }
 
     /// Takes note that all logged writes up to the time `durable_at` are durable.

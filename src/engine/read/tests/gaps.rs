@@ -64,8 +64,8 @@ fn wander(random: &mut Random, mut cursor: Cursor, expected: &Model, keys: u64) 
 
 /// Checks that no gap holds an existing key.
 fn check_gaps(db: &Db, model: &Model) {
-    let memtable = Keyspace::core(db).all_keyspaces()[0].memtable();
-    let Some(gaps) = memtable.gaps().and_then(|gaps| gaps.list()) else { return };
+    let state = Keyspace::core(db).all_keyspaces()[0].read_state();
+    let Some(gaps) = state.gaps().and_then(|gaps| gaps.list()) else { return };
     model.keys().for_each(|key| assert_eq!(gaps.around(key, SeqNo::MAX, u64::MAX, u64::MAX, &mut 0), None));
 }
 

@@ -191,7 +191,10 @@ fn nothing_at_all() {
     assert!(!cursor.next().unwrap() && !cursor.prev().unwrap() && !cursor.seek("x").unwrap());
     assert!(!cursor.seek_first().unwrap() && !cursor.seek_last().unwrap());
     assert!(state.get(&LookupKey::new(b"x", 1), &ReadOptions::default().tables).unwrap().is_none());
-    assert_eq!(state.approximate_size(&Bounds::all()).unwrap(), state.active().bytes_used() as u64);
+    assert_eq!(
+        state.approximate_size(&Bounds::all()).unwrap(),
+        state.memtables().next().unwrap().bytes_used() as u64
+    );
     let view = SharedView::new(&[], &tables.cache).share();
     assert!(view.overlapping(None, None).is_empty());
 }

@@ -9,7 +9,7 @@
 use super::Repair;
 use super::knowledge::Stamped;
 use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Stamp};
-use crate::options::Chosen;
+use crate::options::{Choices, Chosen};
 use crate::salvage::HIGHEST_ID;
 use crate::sorted::{FlatMap, sort_by_key};
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ fn options_are_lost(name: &str) -> String {
 /// The record of a keyspace whose name is lost. The builder may have given that name options of its own, so
 /// the limits among its defaults must not apply.
 fn nameless(name: &str) -> KeyspaceRecord {
-    let own = Chosen { ttl: Some(None), compaction: Some(Default::default()), ..Chosen::default() };
+    let own = Choices { ttl: Some(None), compaction: Some(Default::default()), ..Choices::NONE }.into();
     KeyspaceRecord {
         name: name.to_owned(),
         log: true,

@@ -390,6 +390,13 @@ fn loom_a_memtable_sealed_while_another_is_flushed_stays() {
     check(3, Setup::default(), [seal_between, FLUSH], AFTER_FLUSH);
 }
 
+/// The first memtable has room for one entry, and its writer may still be inserting that.
+#[test]
+fn loom_a_memtable_that_grows_keeps_every_entry() {
+    let commit: fn(&Store) = |store| drop(store.commit(Buffered).unwrap());
+    check(2, Setup { memtable_bytes: 100, ..Setup::default() }, [commit, commit, READ], AFTER_FLUSH);
+}
+
 #[test]
 fn loom_readers_miss_nothing_while_the_memtable_is_sealed_and_flushed() {
     let two_writes: fn(&Store) = |store| {

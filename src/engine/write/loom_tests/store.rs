@@ -8,7 +8,7 @@ use crate::encryption::Keys;
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
 use crate::fs::{Background, DirLock, Env, LockMode, ReadyPages, WritableFile};
-use crate::keyspaces::{KeyspaceState, Keyspaces};
+use crate::keyspaces::{KeyspaceState, Keyspaces, Stock};
 use crate::manifest::{Ages, FileGuard, FileMeta, KeyspaceEdit, KeyspaceRecord, VersionEdit, VersionSet};
 use crate::memtable::Memtable;
 use crate::metrics::Metrics;
@@ -41,11 +41,19 @@ pub(super) struct Setup {
     pub(super) failing_sync: u64,
     /// The offset up to which each segment has ready pages. 0 if segments are not mapped.
     pub(super) ready_end: u64,
+    /// The capacity of the first memtable.
+    pub(super) memtable_bytes: usize,
 }
 
 impl Default for Setup {
     fn default() -> Setup {
-        Setup { segment_bytes: 1 << 20, failing_write: 0, failing_sync: 0, ready_end: 0 }
+        Setup {
+            segment_bytes: 1 << 20,
+            failing_write: 0,
+            failing_sync: 0,
+            ready_end: 0,
+            memtable_bytes: 1 << 20,
+        }
     }
 }
 
@@ -99,6 +107,7 @@ impl Store {
         let segment = Segment::create(env.as_ref(), Path::new(""), number, 0).unwrap();
         let limits = WriteLimits {
             memtable_bytes: 1 << 20,
+            overhead_bytes: 1 << 20,
             sealed_bytes: 1 << 20,
             batch_bytes: 1 << 20,
             segment_bytes: setup.segment_bytes,
@@ -127,11 +136,11 @@ impl Store {
             DEFAULT_KEYSPACE,
             KeyspaceRecord { name: "k".into(), log: true, ..KeyspaceRecord::default() },
             KeyspaceOptions::default(),
-            ground.tables.clone(),
-            Arc::new(Memtable::new(1 << 20)),
+            Stock::new(ground.tables.clone()),
             Arc::default(),
             Ages::default(),
         ));
+        keyspace.replace_memtable(None, Arc::new(Memtable::new(setup.memtable_bytes)));
         committer.add_keyspace(keyspace.clone(), None);
         Store {
             committer,
