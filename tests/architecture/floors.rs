@@ -120,7 +120,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/store",
         "store_id < openings < backup_lag descent directory settings surveys unnumbered \
-         < recorded < recovery < reader < core < disk_space ttl < catch_up < open",
+         < recorded < recovery < reader writable < core < disk_space ttl < catch_up < open",
     ),
     (
         "src/engine/tables",

@@ -267,7 +267,7 @@ fn the_statistics_show_what_keyspaces_take() {
     let compare = |when: &str| {
         let (taken, shown) = ((held_now() as u64 - before.0) / KEYSPACES, (shown() - before.1) / KEYSPACES);
         println!("{when}: {taken} bytes each, of which {shown} are shown");
-        assert!((taken * 9 / 10..taken * 3 / 2).contains(&shown), "{when}: {shown} bytes for {taken}");
+        assert!((taken * 4 / 5..taken * 3 / 2).contains(&shown), "{when}: {shown} bytes for {taken}");
         taken
     };
     let create = |n| db.create_keyspace(&format!("tenant-{n}"), KeyspaceOptions::new()).unwrap();

@@ -47,6 +47,7 @@ mod readers;
 mod renames;
 mod room;
 mod savepoints;
+mod short_runs;
 mod small_disk;
 mod space;
 mod steps;

@@ -16,8 +16,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// If more segments than this were replayed, their entries are flushed. Otherwise a store that is opened
-/// often and seldom written would keep one more segment for each opening.
+/// If more segments than this were replayed, their entries are flushed. Otherwise a store that is seldom
+/// written would keep one more segment for each opening that begins one.
 const REPLAYED_SEGMENTS: usize = 8;
 
 /// A close flushes memtables of this many bytes in all, and of this many for each keyspace on average.
@@ -288,21 +288,33 @@ fn worth_a_flush(core: &Core) -> Option<Vec<Arc<KeyspaceState>>> {
         let debt = keyspace.backlog.debt();
         debt.l0_runs < debt.limits.l0_runs.0 / 2
     };
-    let has_space = core.space().is_none_or(|space| space.spare > 0) && !core.store.disk.is_full();
-    (is_worth && has_space && keyspaces.iter().all(has_room)).then_some(keyspaces)
+    (is_worth && has_space(core) && keyspaces.iter().all(has_room)).then_some(keyspaces)
+}
+
+fn has_space(core: &Core) -> bool {
+    core.space().is_none_or(|space| space.spare > 0) && !core.store.disk.is_full()
 }
 
 /// Closes the log and records its end in the MANIFEST. If a part of the log is lost later, the next opening
 /// notices. Also records what has expired, so that it stays expired if the next opening gives a longer time
 /// to live.
 fn close_log(core: &Core) -> Result<()> {
+    // The sync comes first, because a failure of the next two steps makes the store read-only. That costs only
+    // the time of a replay.
+    core.sync_log()?;
     if let Some(keyspaces) = worth_a_flush(core) {
-        // The sync comes first, because a failed flush makes the store read-only. That costs only the time of
-        // a replay.
-        core.sync_log()?;
         let _ = background::flush_keyspaces(core, &keyspaces);
+    }
+    // Each opening would read the records that are in tables, too.
+    if core.committer.visible() > core.opened.1 && !core.settings.is_in_memory && has_space(core) {
+        let _ = background::release_log(core);
     }
     let is_writable = core.store.health.check_writable().is_ok();
     let closed_wal = is_writable.then(|| core.committer.close_log()).transpose()?;
-    core.store.versions.log_and_apply(VersionEdit { closed_wal, ..ttl::all_ages(core) }, |_| ())
+    let (edit, versions) = (VersionEdit { closed_wal, ..ttl::all_ages(core) }, &core.store.versions);
+    if edit.keyspaces.is_empty() && is_writable && closed_wal == versions.with_state(|state| state.closed_wal)
+    {
+        return Ok(());
+    }
+    versions.log_and_apply(edit, |_| ())
 }

@@ -123,7 +123,7 @@ pub(super) fn flush_in_passing(core: &Core, keyspaces: &[Arc<KeyspaceState>]) ->
 
 /// Removes the segments that no memtable needs. A flush of nothing makes no edit, and the drop of a keyspace
 /// leaves the log alone.
-pub(super) fn release_log(core: &Core) -> Result<()> {
+pub(crate) fn release_log(core: &Core) -> Result<()> {
     core.note_failure(core.committer.leave_idle_segment(true))?;
     let oldest = core.committer.oldest_needed_segment(&FlatMap::new()).min(core.store.versions.newest_wal());
     if oldest > core.store.versions.oldest_wal() {

@@ -38,7 +38,7 @@ mod told_job;
 pub(crate) use admission::{admit, make_room};
 pub(crate) use brief_runs::catch_up_before_close;
 pub(crate) use bypass::{Bypass, flush_unlogged, flush_unlogged_writes};
-pub(crate) use flush::{flush_keyspace, flush_keyspaces};
+pub(crate) use flush::{flush_keyspace, flush_keyspaces, release_log};
 pub(crate) use manual::{compact_range, drop_tables};
 pub(crate) use new_tables::job_context;
 pub(crate) use old_keys::{change_key, retire_keys};

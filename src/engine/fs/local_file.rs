@@ -134,9 +134,9 @@ pub(super) struct LocalFile {
 }
 
 impl LocalFile {
-    /// Wraps `file`, which must be empty.
-    pub(super) fn new(file: File) -> LocalFile {
-        LocalFile { file, end: AtomicU64::new(0) }
+    /// Wraps `file`, which must have `len` bytes.
+    pub(super) fn new(file: File, len: u64) -> LocalFile {
+        LocalFile { file, end: AtomicU64::new(len) }
     }
 }
 

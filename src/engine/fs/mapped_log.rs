@@ -17,8 +17,8 @@
 //! Making pages ready takes far longer than filling them. So one thread [prepares](WritableFile::prepare) the
 //! next pages while others fill those that are ready.
 //!
-//! This file uses `unsafe`. Why it is sound: the engine has just created the file, and the store's directory
-//! is locked. Nobody else maps the file. Only its writer reads a record through the map: others use pread.
+//! This file uses `unsafe`. Why it is sound: the file is the store's own, and the store's directory is
+//! locked. Nobody else maps the file. Only its writer reads a record through the map: others use pread.
 //! The engine touches nothing after the zeros, and unmaps the file before it shortens it.
 //!
 //! If the disk is full, writing the zeros fails with an ordinary error. Each page is populated (pre-faulted)
@@ -131,10 +131,15 @@ impl Step {
 }
 
 impl MappedLog {
-    /// Wraps `file`, which must be empty.
-    pub(super) fn new(file: File) -> MappedLog {
+    /// Wraps `file`, which must have `len` durable bytes.
+    pub(super) fn new(file: File, len: u64) -> MappedLog {
         let is_plain = !super::system::overwrites_in_place(&file);
-        MappedLog::with_window(file, WINDOW, is_plain)
+        let log = MappedLog::with_window(file, WINDOW, is_plain);
+        {
+            let end = &mut *std_lock(&log.end);
+            (end.len, end.room_end, end.synced) = (len, len, len);
+        }
+        log
     }
 
     /// Like [`new`](Self::new), with `mapped` bytes in a window.
@@ -424,7 +429,7 @@ mod tests {
     #[cfg(not(miri))]
     fn a_file_system_that_is_not_known_gets_no_map() {
         // Every Linux has this one, and it is on no list.
-        let log = MappedLog::new(File::open("/proc/self/status").unwrap());
+        let log = MappedLog::new(File::open("/proc/self/status").unwrap(), 0);
         assert!(std_lock(&log.end).is_plain);
     }
 

@@ -278,6 +278,16 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         self.create(path)
     }
 
+    /// Opens an existing file of `len` durable bytes for appends, and changes nothing in it. `is_mapped` asks
+    /// for a file like that of [`create_mapped`](Env::create_mapped).
+    ///
+    /// # Errors
+    /// `Unsupported` by default: each opening of a store then begins new files. See [`create`](Env::create).
+    #[doc(hidden)]
+    fn reopen(&self, _path: &Path, _len: u64, _is_mapped: bool) -> io::Result<Box<dyn WritableFile>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Opens a file for positioned reads.
     ///
     /// # Errors

@@ -58,8 +58,8 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Whether the MANIFEST and the log have only grown since `earlier`. Each opening by a writer makes a new
-    /// MANIFEST. Only then can a segment have been cut, or a table replaced.
+    /// Whether the MANIFEST and the log have only grown since `earlier`. An opening that cuts a segment makes
+    /// a new MANIFEST, and so does a repair that replaces a table.
     pub(crate) fn continues(&self, earlier: &Listing) -> bool {
         let identity = |listing: &Listing| listing.manifest.map(|end| (end.number, end.current));
         identity(self) == identity(earlier)

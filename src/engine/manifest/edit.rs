@@ -108,6 +108,15 @@ impl AddedFile {
     }
 }
 
+/// Where the log has ended at a clean close, or in a copy. It is durable up to there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ClosedWal {
+    pub(crate) segment: u64,
+    pub(crate) len: u64,
+    /// Whether an opening may go on in the segment. Otherwise any later bytes of it are no part of the log.
+    pub(crate) may_grow: bool,
+}
+
 /// The changes to one keyspace.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyspaceEdit {
@@ -142,8 +151,7 @@ pub(crate) struct VersionEdit {
     pub(crate) oldest_wal: Option<u64>,
     /// The newest log segment that is known to exist. Newer ones hold no records.
     pub(crate) newest_wal: Option<u64>,
-    /// The newest segment after a clean close, and its length. All of it is durable.
-    pub(crate) closed_wal: Option<(u64, u64)>,
+    pub(crate) closed_wal: Option<ClosedWal>,
     /// The number of the last repair; see [`super::StoreState::repaired`].
     pub(crate) repaired: Option<u64>,
     /// See [`StoreState::lifetimes_changed_after`](super::StoreState::lifetimes_changed_after).
@@ -184,7 +192,7 @@ impl VersionEdit {
         if !said.is_empty() {
             line(said.join(", "));
         }
-        if let Some((number, len)) = self.closed_wal {
+        if let Some(ClosedWal { segment: number, len, .. }) = self.closed_wal {
             line(format!("WAL {number} closed with {len} bytes"));
         }
         if !self.obsolete.is_empty() {

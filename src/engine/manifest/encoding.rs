@@ -6,7 +6,7 @@
 //! specification is damage.
 
 use super::ages::{AgeSample, Ages};
-use super::edit::{AddedFile, KeyspaceEdit, KeyspaceRecord, VersionEdit};
+use super::edit::{AddedFile, ClosedWal, KeyspaceEdit, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, FileMeta, Reclaim};
 use super::pointers::Pointers;
 use crate::encryption::KeySource;
@@ -28,6 +28,7 @@ mod tag {
     pub(super) const CLOSED_WAL: u64 = super::IGNORABLE | 8;
     pub(super) const REPAIRED: u64 = super::IGNORABLE | 9;
     pub(super) const LIFETIMES_CHANGED: u64 = super::IGNORABLE | 10;
+    pub(super) const PAUSED_WAL: u64 = super::IGNORABLE | 11;
 }
 
 mod keyspace_tag {
@@ -140,8 +141,8 @@ impl VersionEdit {
         put_number(out, tag::NEXT_KEYSPACE, self.next_keyspace.map(u64::from));
         put_number(out, tag::REPAIRED, self.repaired);
         put_number(out, tag::LIFETIMES_CHANGED, self.lifetimes_changed_after);
-        if let Some((number, len)) = self.closed_wal {
-            put_numbers(out, tag::CLOSED_WAL, [number, len]);
+        if let Some(ClosedWal { segment, len, may_grow }) = self.closed_wal {
+            put_numbers(out, if may_grow { tag::PAUSED_WAL } else { tag::CLOSED_WAL }, [segment, len]);
         }
         if !self.obsolete.is_empty() {
             put_numbers(out, tag::OBSOLETE, self.obsolete.iter().copied());
@@ -166,8 +167,10 @@ impl VersionEdit {
                 tag::NEXT_KEYSPACE => fields.once(&mut edit.next_keyspace, number_u32(value)?)?,
                 tag::REPAIRED => fields.once(&mut edit.repaired, number(value)?)?,
                 tag::LIFETIMES_CHANGED => fields.once(&mut edit.lifetimes_changed_after, number(value)?)?,
-                tag::CLOSED_WAL => {
-                    fields.once(&mut edit.closed_wal, pair(value).ok_or_else(|| fields.cut_off())?)?
+                tag::CLOSED_WAL | tag::PAUSED_WAL if edit.closed_wal.is_some() => return Err(fields.twice()),
+                tag::CLOSED_WAL | tag::PAUSED_WAL => {
+                    let (segment, len) = pair(value).ok_or_else(|| fields.cut_off())?;
+                    edit.closed_wal = Some(ClosedWal { segment, len, may_grow: tag == tag::PAUSED_WAL });
                 }
                 tag::OBSOLETE if edit.obsolete.is_empty() => {
                     edit.obsolete = varints(value).ok_or_else(|| fields.cut_off())?

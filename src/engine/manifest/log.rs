@@ -7,7 +7,7 @@
 //!   MANIFEST is still the current one.
 //! - An edit is synced before anybody acts on it. After a failure nothing more is written, because the end of
 //!   the file is unknown until it is read again.
-//! - A MANIFEST that was loaded is never appended to.
+//! - A MANIFEST that was loaded is appended to only if it is [proven](Manifest::reopen) to be durable.
 //! - The *mirror* gets each edit once it is durable in the MANIFEST, and is synced too. So it has all that
 //!   anybody has acted on, and nothing that the MANIFEST may lack after a crash.
 
@@ -140,6 +140,38 @@ impl Manifest {
         written
     }
 
+    /// Goes on in a MANIFEST that is not encrypted, and whose snapshot ends at `snapshot_end`. Returns `None`
+    /// unless its last edit is sealed, which proves both syncs, and the mirror has the same bytes.
+    pub(super) fn reopen(env: &dyn Env, dir: &Path, number: u64, snapshot_end: u64) -> Option<Manifest> {
+        let [path, mirror_path] = FileName::of_manifest(number).map(|name| name.path(dir));
+        let read = |path: &Path| {
+            // An append would change the other directory too.
+            let file = env.open(path).ok().filter(|_| !env.is_linked(path))?;
+            file.read(0, usize::try_from(file.len()).ok()?).ok()
+        };
+        let (bytes, mirrored) = (read(&path)?, read(&mirror_path)?);
+        let (len, synced, mut seal) = (bytes.len() as u64, mirrored.len() as u64, Vec::new());
+        Framing::of(number, false).append(&mut seal, synced, synced, &[]);
+        if bytes.strip_prefix(&*mirrored) != Some(&*seal) {
+            return None;
+        }
+        let (file, mirror) =
+            (env.reopen(&path, len, false).ok()?, env.reopen(&mirror_path, synced, false).ok()?);
+        let unmirrored = seal;
+        Some(Manifest {
+            number,
+            path,
+            file,
+            mirror_path,
+            mirror,
+            unmirrored,
+            key: None,
+            len,
+            synced,
+            snapshot_end,
+        })
+    }
+
     /// Creates both files, and writes the header.
     fn begin(env: &dyn Env, dir: &Path, keys: &Keys, header: &LogHeader) -> Result<Manifest> {
         let [path, mirror_path] = FileName::of_manifest(header.number).map(|name| name.path(dir));
@@ -221,7 +253,8 @@ pub(crate) struct Loaded {
     pub(crate) state: StoreState,
     /// How many edits were read.
     pub(crate) edits: u64,
-    /// The end of its intact records.
+    /// The end of the first of these edits, and of all intact records.
+    pub(crate) first_end: u64,
     pub(crate) offset: u64,
     /// How the MANIFEST ends. An interrupted edit leaves a torn tail.
     pub(crate) end: LogEnd,
@@ -309,7 +342,7 @@ fn replay_from(
     recovery: Recovery,
     reclaim: &Arc<Reclaim>,
 ) -> Result<Loaded> {
-    let (mut replayed, mut edits, mut last_offset) = (Replayed::after(state), 0, 0);
+    let (mut replayed, mut edits, mut first_end, mut last_offset) = (Replayed::after(state), 0, None, 0);
     // If CURRENT names a MANIFEST, the MANIFEST's header is durable.
     let expect = Expect { kind: LogKind::Manifest, number, recovery, synced: HEADER_LEN as u64 };
     let mut reader = LogReader::open(source, path, expect, keys)?.skipped_to(offset)?;
@@ -323,11 +356,21 @@ fn replay_from(
         })?;
         replayed.apply(edit).map_err(|what| Error::corruption(path, record.offset, what))?;
         edits += 1;
+        first_end.get_or_insert(record.end);
         last_offset = record.offset;
     }
     let state = replayed.finish().map_err(|what| Error::corruption(path, last_offset, what))?;
     let (end, read_only) = (reader.outcome(), reader.is_read_only());
-    Ok(Loaded { number, path: path.to_owned(), state, edits, offset: reader.offset(), end, read_only })
+    Ok(Loaded {
+        number,
+        path: path.to_owned(),
+        state,
+        edits,
+        first_end: first_end.unwrap_or(offset),
+        offset: reader.offset(),
+        end,
+        read_only,
+    })
 }
 
 /// Whether a directory holds a store or the remains of one. An interrupted creation does not count: it leaves

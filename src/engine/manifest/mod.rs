@@ -36,7 +36,7 @@ mod version;
 pub(crate) use ages::{AgeSample, Ages};
 pub(crate) use bypassed::Bypassed;
 pub(crate) use data_file::DataFile;
-pub(crate) use edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
+pub(crate) use edit::{AddedFile, ClosedWal, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 pub(crate) use encoding::DecodeError;
 pub(crate) use file_meta::{FileGuard, FileMeta};
 pub(crate) use footprint::Footprint;

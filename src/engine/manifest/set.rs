@@ -45,8 +45,9 @@ use std::sync::{Arc, Mutex};
 /// A MANIFEST is rewritten when its edits are larger than both this many bytes and its snapshot.
 const ROTATE_AFTER: u64 = 1 << 20;
 
-/// The same on a disk that is nearly full, where the edits would take the room for compactions.
-const ROTATE_IF_SCARCE: u64 = 16 << 10;
+/// The same on a disk that is nearly full, where the edits would take the room for compactions, and at a
+/// close, because each opening reads them.
+const ROTATE_SOON: u64 = 16 << 10;
 
 /// What `VersionSet::load` found, apart from the state itself.
 #[derive(Debug)]
@@ -56,6 +57,8 @@ pub(crate) struct LoadReport {
     /// How the MANIFEST ends. A torn tail is an edit that was never acknowledged, or the empty record after
     /// the last edit.
     pub(crate) end: LogEnd,
+    /// The end of the MANIFEST's snapshot, if it was read from its start.
+    snapshot_end: u64,
     /// Tables that the MANIFEST lists but that still had their temporary names. They are renamed when writing
     /// starts.
     pub(crate) rolled_forward: Vec<u64>,
@@ -245,8 +248,14 @@ impl VersionSet {
         let set = VersionSet::new(env, dir, keys, Log::Loaded(loaded.number, loaded.offset), loaded.state);
         let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
         set.next_file.fetch_max(highest + 1, Ordering::AcqRel);
-        let report =
-            LoadReport { manifest: loaded.path, end: loaded.end, rolled_forward, debris, lost_tables };
+        let report = LoadReport {
+            manifest: loaded.path,
+            end: loaded.end,
+            snapshot_end: loaded.first_end,
+            rolled_forward,
+            debris,
+            lost_tables,
+        };
         Ok((VersionSet { reclaim, left_tmp: Mutex::new(left_tmp), ..set }, report))
     }
 
@@ -283,8 +292,21 @@ impl VersionSet {
         std_lock(&self.state).lifetimes_changed_after = seqno;
     }
 
-    /// Switches to a new MANIFEST, so that the loaded one is never appended to. Called after recovery has
-    /// read everything else. Edits are accepted from here on.
+    /// Accepts edits in the `loaded` MANIFEST, if that is safe, and writes nothing. Returns whether it does.
+    /// The state must not have been changed since.
+    pub(crate) fn go_on(&self, loaded: &LoadReport) -> bool {
+        let mut log = self.log.lock();
+        let Log::Loaded(number, _) = *log else { return false };
+        // Debris may be the previous MANIFEST, to which CURRENT can still fall back.
+        if !loaded.debris.is_empty() || !loaded.rolled_forward.is_empty() {
+            return false;
+        }
+        let reopened = Manifest::reopen(&*self.env, &self.dir, number, loaded.snapshot_end);
+        reopened.map(|manifest| *log = Log::Open(manifest)).is_some()
+    }
+
+    /// Switches to a new MANIFEST, so that no edit follows a torn one. Called after recovery has read
+    /// everything else. Edits are accepted from here on.
     ///
     /// # Errors
     /// `Io`.
@@ -374,8 +396,8 @@ impl VersionSet {
 
     fn write(&self, log: &mut Log, edit: &VersionEdit) -> Result<()> {
         if let Log::Open(manifest) = log {
-            let least = if self.is_space_scarce.load(Ordering::Relaxed) {
-                ROTATE_IF_SCARCE
+            let least = if self.is_space_scarce.load(Ordering::Relaxed) || edit.closed_wal.is_some() {
+                ROTATE_SOON
             } else {
                 self.rotate_after
             };

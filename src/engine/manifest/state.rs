@@ -6,7 +6,7 @@
 
 use super::ages::Ages;
 use super::data_file::DataFile;
-use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
+use super::edit::{AddedFile, ClosedWal, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::FileMeta;
 use super::version::Version;
 use crate::fs::filename::FileName;
@@ -41,9 +41,7 @@ pub(crate) struct StoreState {
     pub(crate) oldest_wal: u64,
     /// The newest log segment that is known to exist. 0 if the store never had a segment.
     pub(crate) newest_wal: u64,
-    /// The newest segment after the last clean close, and its length. Nothing has been written to the segment
-    /// since.
-    pub(crate) closed_wal: Option<(u64, u64)>,
+    pub(crate) closed_wal: Option<ClosedWal>,
     /// The number of the last repair. Each repair has a larger number than those before it. 0 if the store
     /// was never repaired.
     pub(crate) repaired: u64,
@@ -199,7 +197,7 @@ impl StoreState {
         self.oldest_wal = self.oldest_wal.max(edit.oldest_wal.unwrap_or(0));
         self.newest_wal = self.newest_wal.max(edit.newest_wal.unwrap_or(0));
         self.closed_wal =
-            edit.closed_wal.or(self.closed_wal).filter(|&(number, _)| number >= self.oldest_wal);
+            edit.closed_wal.or(self.closed_wal).filter(|closed| closed.segment >= self.oldest_wal);
         self.repaired = self.repaired.max(edit.repaired.unwrap_or(0));
         self.lifetimes_changed_after = edit.lifetimes_changed_after.unwrap_or(self.lifetimes_changed_after);
         self.next_keyspace = self.next_keyspace.max(edit.next_keyspace.unwrap_or(0));

@@ -239,6 +239,9 @@ mod native {
         units: NonNull<u32>,
         unit_limit: usize,
         pub(in super::super) counters: Counters,
+        /// Whether it may have more pages than its nodes need.
+        #[cfg_attr(any(miri, not(unix)), expect(dead_code))]
+        was_cleared: bool,
         #[cfg(windows)]
         block_area: Area<Words>,
         #[cfg(windows)]
@@ -287,6 +290,9 @@ mod native {
         /// the time, so one large unmap would block them until all pages are freed.
         fn drop(&mut self) {
             let Memory::Mapped(map) = &self.memory else { return };
+            if self.used() < PIECE && !self.was_cleared {
+                return;
+            }
             let all_but_the_last = map.len().saturating_sub(PIECE);
             for start in (0..all_but_the_last).step_by(PIECE) {
                 // SAFETY: nothing refers to the memory any more.
@@ -335,6 +341,7 @@ mod native {
                 units,
                 unit_limit,
                 counters: Counters::new(),
+                was_cleared: false,
                 #[cfg(windows)]
                 block_area: Area::new(blocks, block_limit),
                 #[cfg(windows)]
@@ -352,7 +359,7 @@ mod native {
                 self.blocks.write_bytes(0, blocks);
                 self.filter.write_bytes(0, self.filter_words);
             }
-            self.counters = Counters::new();
+            (self.counters, self.was_cleared) = (Counters::new(), true);
         }
 
         /// Asks for pages of 2 MiB from now on, where the system has them. They save most page faults, and

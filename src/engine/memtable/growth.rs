@@ -20,8 +20,8 @@ const FIRST_CAPACITY: usize = 512;
 /// A memtable of up to this size is copied when it lacks room.
 const SMALL: usize = 16 << 10;
 
-/// What a memtable takes for its arena's counters, and for each stripe of references.
-const ARENA_BYTES: usize = 1 << 10;
+/// What a memtable takes for its arena's state and for the read state, and for each stripe of references.
+const ARENA_BYTES: usize = 1700;
 const STRIPE_BYTES: usize = 32;
 
 /// What a mapped arena wastes in the partly used pages of its three areas, and in their page tables.

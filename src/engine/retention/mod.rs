@@ -70,6 +70,9 @@ pub(crate) struct Retention {
     opening: Anchor,
     /// The oldest segment that a new feed may read. From this segment on, no logged write is missing.
     oldest: u64,
+    /// No new feed gets the changes before this one. The oldest segment may have them from an earlier
+    /// opening, but nothing tells what has bypassed the log then.
+    earliest: SeqNo,
     /// The segments in [`KEPT_LOG`].
     set_aside: BTreeSet<u64>,
     /// The end of the log as recovery found it.
@@ -104,6 +107,7 @@ impl Retention {
             feed_bytes: None,
             is_writing: false,
             opening,
+            earliest: 0,
             set_aside: BTreeSet::new(),
             recovered,
             recovered_durably,
@@ -123,6 +127,9 @@ impl Retention {
         self.is_writing = true;
         self.opening.segment = segment;
         self.oldest = self.oldest.min(segment);
+        if !self.keeps_changes() {
+            self.earliest = self.opening.since;
+        }
         self.is_stale |= self.ledger.begin_epoch(self.opening.since - 1, epoch);
         if std::mem::take(&mut self.is_stale) {
             self.ledger.replace(env, dir, keys)?;
@@ -378,7 +385,7 @@ impl Retention {
                 candidates = before;
             }
         }
-        match found {
+        match found.filter(|_| since >= self.earliest) {
             Some(segment) => Ok(Anchor { since, segment }),
             None => {
                 gone("they are not kept; subscribe with `keep_changes`, then read the store anew".to_owned())

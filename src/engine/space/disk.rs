@@ -162,6 +162,11 @@ impl Disk {
         self.lock().file.close();
     }
 
+    /// Whether the reserve has any space, or the environment tells nothing about its space.
+    pub(crate) fn has_floor(&self) -> bool {
+        self.held() > 0 || self.free().is_none()
+    }
+
     /// Gives the reserve at least the floor of an empty store.
     pub(crate) fn hold_floor(&self) {
         let mut state = self.lock();

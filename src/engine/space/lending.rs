@@ -123,6 +123,10 @@ impl Env for LendingEnv {
         Ok(self.borrower(path, self.name(path, || self.env.create_mapped(path))?))
     }
 
+    fn reopen(&self, path: &Path, len: u64, is_mapped: bool) -> io::Result<Box<dyn WritableFile>> {
+        Ok(self.borrower(path, self.env.reopen(path, len, is_mapped && !self.disk.is_nearly_full())?))
+    }
+
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         self.name(path, || self.env.create_dir_all(path))
     }

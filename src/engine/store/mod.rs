@@ -17,6 +17,7 @@ pub(crate) mod store_id;
 mod surveys;
 pub(crate) mod ttl;
 mod unnumbered;
+mod writable;
 
 pub(crate) use self::core::Core;
 pub(crate) use backup_lag::BackupLag;

@@ -7,19 +7,18 @@
 //!    tables and the oldest and newest log segments exist. A keyspace that keeps unreadable tables may lack
 //!    some.
 //! 3. Replay the log into memtables, except for entries that tables already have.
-//! 4. Unless the store is opened read-only: remove the files that are not needed, because they may have
-//!    filled the disk. Then cut the torn tail, write a new MANIFEST, and begin a new log segment.
+//! 4. Unless the store is opened read-only, make it [writable](super::writable).
 //!
 //! A reader takes no lock. It does steps 2 and 3 on an [image](Image) of the directory.
 
 use super::core::{Caches, Core, Locks, Timing};
-use super::descent::Descent;
 use super::directory::{self, Directory, create_dir};
 use super::reader::Reader;
 use super::recovery::{Recovered, recovery_report};
 use super::settings::{Settings, cache_bytes};
 use super::unnumbered::Unnumbered;
-use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, store_id, ttl};
+use super::writable::Found;
+use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
 use crate::batch::DEFAULT_KEYSPACE;
 use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
@@ -34,10 +33,9 @@ use crate::lock_order::Ranked;
 use crate::manifest::{self, KeyspaceEdit, LoadReport, VersionEdit, VersionSet};
 use crate::metrics::Metrics;
 use crate::read::SnapshotList;
-use crate::record::segment_features;
 use crate::retention::Retention;
 use crate::scrub::Scrubber;
-use crate::space::{Disk, LendingEnv, MIN_FLOOR};
+use crate::space::{Disk, LendingEnv};
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::wal;
 use crate::workers::Workers;
@@ -70,11 +68,12 @@ pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> 
     loop {
         let exists = prepare_dir(&settings, dir)?;
         let env = directory::hold(&settings.env, dir)?;
+        let is_new = env.file_len(&FileName::Lock.path(dir)).is_err();
         match directory::lock(env.as_ref(), dir, mode) {
             Ok(lock) => {
                 // Another process may have created the store between the first check and the lock.
                 let exists = exists || manifest::exists(env.as_ref(), dir)?;
-                return load(Settings { env, ..settings }, dir, exists, Access::Locked(lock));
+                return load(Settings { env, ..settings }, dir, exists, Access::Locked { lock, is_new });
             }
             Err(Error::Locked { .. }) if began.elapsed() < settings.lock_wait => {
                 std::thread::sleep(TRY_LOCK_EVERY)
@@ -96,12 +95,24 @@ pub(crate) fn open_in_state(
     let (set, registry) =
         (VersionSet::create(settings.env.clone(), dir, &Keys::NONE, state)?, settings.registry()?);
     let disk = Disk::new(settings.env.clone(), dir);
-    assemble(settings, dir, Arc::new(set), None, Arc::new(registry), Access::Locked(lock), disk)
+    assemble(
+        settings,
+        dir,
+        Arc::new(set),
+        None,
+        Arc::new(registry),
+        Access::Locked { lock, is_new: true },
+        disk,
+    )
 }
 
 /// What keeps other processes from changing the files under a store.
 enum Access {
-    Locked(Box<dyn DirLock>),
+    Locked {
+        lock: Box<dyn DirLock>,
+        /// Whether its file was missing. The store may then be open elsewhere, and find out only later.
+        is_new: bool,
+    },
     Image(Arc<Image>),
 }
 
@@ -207,29 +218,20 @@ fn assemble(
     report.repaired = set.with_state(|state| state.repaired);
     let mut retention = Retention::load(env, dir, &set.keys, &set.state(), recovered.last_seqno, &replay)?;
     recovered.begin_ages(&settings, &set);
-    let segment = if settings.read_only {
-        None
-    } else {
-        let mut debris = loaded.map(|loaded| loaded.debris).unwrap_or_default();
-        debris.retain(|name| !retention.needs(*name));
-        report.removed_files = debris.len();
-        refuse_unknown_features(dir, &replay)?;
-        disk.open();
-        let left = set.remove_debris_early(debris)?;
-        hold_floor(&settings, &disk);
-        let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)
-            .map_err(explain_full_disk)?;
-        set.remove_debris(&left)?;
-        Descent::note_opening(env, dir, recovered.last_seqno, report.repaired).map_err(explain_full_disk)?;
-        Some(segment)
-    };
+    let mut segment = None;
+    if !settings.read_only {
+        let is_lock_new = matches!(access, Access::Locked { is_new: true, .. });
+        let found = Found { settings: &settings, dir, set: &set, replay: &replay, recovered: &recovered };
+        let (begun, removed_files) = found.make_writable(loaded, &mut retention, &disk, is_lock_new)?;
+        (segment, report.removed_files) = (Some(begun), removed_files);
+    }
     let keyspaces: Arc<Keyspaces> = Arc::default();
     let store = context(&settings, dir, set, metrics, disk);
     let committer = Arc::new(committer(&settings, id, store, segment, &keyspaces, recovered.last_seqno)?);
     committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
     recovered.hand_over(&committer, &keyspaces);
     let (lock, reader) = match access {
-        Access::Locked(lock) => (Some(lock), None),
+        Access::Locked { lock, .. } => (Some(lock), None),
         Access::Image(image) => (None, Some(Box::new(Reader::new(image, recovered)))),
     };
     let clock = settings.env.clone();
@@ -344,68 +346,4 @@ fn older_segments(env: &dyn Env, dir: &Path, current: Option<&wal::Segment>) -> 
         }
     }
     Ok(older)
-}
-
-fn explain_full_disk(error: Error) -> Error {
-    if !error.is_out_of_space() {
-        return error;
-    }
-    error.with_remark(format!(
-        "; the store has neither a reserve nor obsolete files, so it opens only for reading until about {} KiB \
-         are free",
-        MIN_FLOOR >> 10
-    ))
-}
-
-fn refuse_unknown_features(dir: &Path, replay: &wal::Replay) -> Result<()> {
-    if let Some(number) = replay.read_only {
-        let what = "it uses a feature that this version cannot write beside; open the store read-only, or with a newer Esker";
-        return Err(Error::Unsupported { path: FileName::Wal(number).path(dir), what: what.to_owned() });
-    }
-    Ok(())
-}
-
-/// Creates the reserve before the opening syncs the directory, so that it outlasts a power loss. Empties one
-/// that is not wanted.
-fn hold_floor(settings: &Settings, disk: &Disk) {
-    if settings.reserve_space { disk.hold_floor() } else { disk.hold_nothing() }
-}
-
-/// Truncates the torn tail, writes a new MANIFEST and starts a new log segment (see step 4 of the module
-/// documentation).
-fn make_writable(
-    settings: &Settings,
-    dir: &Path,
-    set: &VersionSet,
-    replay: &wal::Replay,
-    recovered: &Recovered,
-    retention: &mut Retention,
-) -> Result<wal::Segment> {
-    let env = settings.env.as_ref();
-    let keys = &set.keys;
-    key_file::save(env, dir, keys)?;
-    wal::settle(wal::LogFiles { env, dir, keys }, replay)?;
-    // A crash may have taken the last writes before such a change. Their numbers are used again.
-    let follows_lost_writes = set.with_state(|state| state.lifetimes_changed_after > recovered.last_seqno);
-    if recovered.has_new_lifetimes || follows_lost_writes {
-        set.change_lifetimes_after(recovered.last_seqno);
-    }
-    set.start_writing()?;
-    let number = set.new_file_number();
-    let features = segment_features(retention.keeps_changes());
-    // A subscription keeps every segment. Empty ones would add up with each opening, also on a full disk.
-    let (passed, last) =
-        if retention.keeps_changes() { replay.empty_end() } else { (Vec::new(), replay.last) };
-    let previous = last.unwrap_or((0, 0));
-    let segment = wal::Segment::create_with(env, dir, number, previous, settings.log_io(), features, keys)?;
-    // The epoch comes before the edit, so that a reader in another process has it if it has the segment.
-    retention.start_writing(env, dir, keys, number, store_id::random() as u64)?;
-    // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store
-    // that was never flushed could disappear unnoticed. Older segments only have entries that are in tables,
-    // and may be removed.
-    let oldest = recovered.first_segment().unwrap_or(number);
-    let edit = VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };
-    set.log_and_apply(edit, |_| ())?;
-    wal::remove_empty(env, dir, &passed)?;
-    Ok(segment)
 }

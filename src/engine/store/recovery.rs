@@ -67,7 +67,12 @@ pub(super) fn recovery_report(loaded: Option<&LoadReport>, replay: &wal::Replay)
 
 /// What the MANIFEST says about the log.
 pub(crate) fn known_log(state: &StoreState) -> wal::Known {
-    wal::Known { oldest: state.oldest_wal, newest: state.newest_wal, end: state.closed_wal }
+    wal::Known {
+        oldest: state.oldest_wal,
+        newest: state.newest_wal,
+        end: state.closed_wal.map(|closed| (closed.segment, closed.len)),
+        may_grow: state.closed_wal.is_some_and(|closed| closed.may_grow),
+    }
 }
 
 /// The keyspaces during the replay of the log.
@@ -76,6 +81,8 @@ pub(crate) struct Recovered {
     /// Ids below this were assigned. Those that are not in `keyspaces` were dropped.
     next_keyspace: KeyspaceId,
     pub(super) last_seqno: SeqNo,
+    /// Whether this opening changes the record or the ages of any keyspace.
+    pub(super) has_new_records: bool,
     /// Whether this opening narrows the time to live or the FIFO limit of any keyspace.
     pub(super) has_new_lifetimes: bool,
     limits: WriteLimits,
@@ -115,6 +122,7 @@ impl Recovered {
             keyspaces: FlatMap::new(),
             next_keyspace: 0,
             last_seqno: 0,
+            has_new_records: false,
             has_new_lifetimes: false,
             limits: settings.limits(),
             progress: wal::Progress::default(),
@@ -156,6 +164,7 @@ impl Recovered {
             let (record, options) = recorded::reopen(settings, registry, &keyspace.record, &defaults)?;
             if !settings.read_only && record != keyspace.record {
                 set.change_record(id, record.clone());
+                self.has_new_records = true;
                 self.has_new_lifetimes |= record.keeps_less_than(&keyspace.record);
             }
             let gets_ttl =
@@ -216,6 +225,7 @@ impl Recovered {
             keyspace.gets_ttl = false;
             if !settings.read_only {
                 set.change_ages(id, ages);
+                self.has_new_records = true;
             }
         }
     }

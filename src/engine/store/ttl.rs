@@ -12,7 +12,7 @@ use super::core::Core;
 use crate::compaction::Expired;
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::{Ages, KeyspaceEdit, VersionEdit};
+use crate::manifest::{Ages, KeyspaceEdit, StoreState, VersionEdit};
 use esker_table::SeqNo;
 
 /// The sequence number up to which entries of this keyspace have expired by now. 0 if none have.
@@ -87,7 +87,8 @@ pub(super) fn date_recovered(core: &Core) -> Result<()> {
     core.store.versions.log_and_apply(all_ages(core), |_| ())
 }
 
-/// Returns an edit with the ages of all entries. Nobody may write meanwhile, and the log must be durable.
+/// Returns an edit with the ages that the MANIFEST lacks. Nobody may write meanwhile, and the log must be
+/// durable.
 pub(crate) fn all_ages(core: &Core) -> VersionEdit {
     let newest = core.committer.visible();
     let keyspaces = core.all_keyspaces();
@@ -96,7 +97,12 @@ pub(crate) fn all_ages(core: &Core) -> VersionEdit {
         ages: ages_up_to(core, keyspace, newest),
         ..KeyspaceEdit::default()
     });
-    let keyspaces: Vec<_> = edits.filter(|edit| !edit.ages.is_empty()).collect();
+    let is_recorded = |edit: &KeyspaceEdit| {
+        let is_same =
+            |state: &StoreState| state.keyspaces.get(&edit.id).is_some_and(|one| one.ages == edit.ages);
+        edit.ages.is_empty() || core.store.versions.with_state(is_same)
+    };
+    let keyspaces: Vec<_> = edits.filter(|edit| !is_recorded(edit)).collect();
     VersionEdit { last_seqno: (!keyspaces.is_empty()).then_some(newest), keyspaces, ..Default::default() }
 }
 

@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::fs::{self, Env, foreign, refuses_links};
 use crate::key_file;
-use crate::manifest::{self, DataFile, StoreState};
+use crate::manifest::{self, ClosedWal, DataFile, StoreState};
 use crate::options::Recovery;
 use crate::record::{LogKind, Salvage};
 use crate::store::directory::{UNFINISHED_CHECKPOINT, create_dir, sync_parent};
@@ -287,7 +287,7 @@ impl Moment {
             segments.push((number, len));
         }
         state.newest_wal = last_segment;
-        state.closed_wal = Some((last_segment, log_end));
+        state.closed_wal = Some(ClosedWal { segment: last_segment, len: log_end, may_grow: false });
         state.next_file = core.store.versions.new_file_number();
         state.obsolete.clear();
         Ok(Moment { state, segments, seqno, keys: core.store.keys().frozen() })

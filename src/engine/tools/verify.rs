@@ -166,7 +166,7 @@ pub(super) fn verify_log(core: &Core) -> Result<wal::Replay> {
         committer.sync_to_device(committer.log_end().0)?;
         // Records written from here on are not read.
         let end = committer.synced_end();
-        (known.end, newest) = (Some(end), end.0);
+        (known.end, known.may_grow, newest) = (Some(end), false, end.0);
     }
     let needed = |number: &u64| (known.oldest..=newest).contains(number);
     let segments: Vec<u64> = wal::list(env, &core.store.dir)?.into_iter().filter(needed).collect();

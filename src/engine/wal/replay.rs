@@ -54,14 +54,15 @@ pub(crate) struct Known {
     pub(crate) oldest: u64,
     /// The newest segment that was created completely: its header is durable.
     pub(crate) newest: u64,
-    /// The last segment's number and length, as recorded at a clean close. The log is durable up to there.
-    /// Later records in that segment are ignored.
+    /// A segment's number and length. The log is durable up to there.
     pub(crate) end: Option<(u64, u64)>,
+    /// Whether later records in that segment count.
+    pub(crate) may_grow: bool,
 }
 
 impl Known {
     /// No facts at all, for replaying a log without a MANIFEST.
-    pub(crate) const NOTHING: Known = Known { oldest: u64::MAX, newest: 0, end: None };
+    pub(crate) const NOTHING: Known = Known { oldest: u64::MAX, newest: 0, end: None, may_grow: false };
 }
 
 /// The result of a replay.
@@ -200,15 +201,17 @@ struct ChainSegment {
     is_whole: bool,
     /// The end of its records, as the next segment or the MANIFEST states it.
     end: Option<u64>,
+    /// Their end at a clean close, as the MANIFEST states it.
+    closed_at: Option<u64>,
 }
 
 impl ChainSegment {
     fn new(dir: &Path, number: u64, known: &Known) -> ChainSegment {
         let created = if number <= known.newest { HEADER_LEN as u64 } else { 0 };
-        let end = known.end.filter(|&(segment, _)| segment == number).map(|(_, end)| end);
+        let closed_at = known.end.filter(|&(segment, _)| segment == number).map(|(_, end)| end);
         let is_whole = known.end.is_some_and(|(segment, _)| number < segment);
-        let synced = created.max(end.unwrap_or(0));
-        ChainSegment { number, path: FileName::Wal(number).path(dir), synced, is_whole, end }
+        let (synced, end) = (created.max(closed_at.unwrap_or(0)), closed_at.filter(|_| !known.may_grow));
+        ChainSegment { number, path: FileName::Wal(number).path(dir), synced, is_whole, end, closed_at }
     }
 
     /// Records that this segment ends at offset `end`, according to the next segment.
@@ -317,7 +320,7 @@ fn read_segment(
         (LogEnd::Clean, _) => None,
     };
     match scanned.seal {
-        _ if segment.is_settled() => {}
+        _ if segment.is_settled() || (torn.is_none() && segment.closed_at == Some(end)) => {}
         // A closing record proves that everything before it was synced. But the closing record itself may
         // exist only in the page cache, if its own sync failed. So end the log where the closing record
         // begins. Only the header of a new segment can say so. If an empty segment follows already, the

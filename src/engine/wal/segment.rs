@@ -13,12 +13,15 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
-/// How many bytes of zeros to preallocate after the records. The zeros are topped up when fewer than
-/// [`LITTLE_ROOM`] bytes remain. A record that overwrites zeros changes neither the file's length nor its
-/// block addresses, so its sync needs one write to the device instead of two. A segment that is never synced
-/// while it is written gets only the zeros that a memory map needs.
+/// The most zeros that are preallocated after the records. They are topped up when an eighth is left. A
+/// record that overwrites zeros changes neither the file's length nor its block addresses, so its sync needs
+/// one write to the device instead of two. A segment that is never synced while it is written gets only the
+/// zeros that a memory map needs.
 const ROOM: u64 = 256 << 10;
-const LITTLE_ROOM: u64 = 32 << 10;
+/// A segment gets this many zeros for each of its syncs so far, and none for the first few. So a short run or
+/// a small store writes few.
+const ROOM_FOR_A_SYNC: u64 = 4 << 10;
+const FEW_SYNCS: u64 = 4;
 /// No zeros are preallocated before a sync of more than this many bytes. Writing the zeros is cheap only
 /// while a sync spends most of its time waiting for the device.
 const SHORT_SYNC: u64 = 64 << 10;
@@ -40,11 +43,14 @@ pub(crate) struct Segment {
     /// The offset at which the preallocated zeros end, or `u64::MAX` if preallocation has stopped. Only the
     /// thread that has the right to append changes this.
     room_end: AtomicU64,
+    /// How many short syncs have asked for zeros. The same thread changes this.
+    short_syncs: std::sync::atomic::AtomicU64,
     /// Whether bytes of a failed append may follow the records. Only the thread that has the right to append
     /// uses this.
     has_rest: AtomicBool,
-    /// Whether records may be written through a memory map. A mapped file preallocates zeros by itself.
-    is_mapped: bool,
+    /// Set if records may be written through a memory map: the length at the opening. Such a file
+    /// preallocates zeros by itself, once it grows.
+    mapped_from: Option<u64>,
     /// Held during a sync. True after a sync has failed.
     sync_failed: Mutex<bool>,
 }
@@ -100,24 +106,43 @@ impl Segment {
             let _ = env.remove_file(&path);
             return Err(error);
         }
-        let len = HEADER_LEN as u64;
-        let (len, synced) = (AtomicU64::new(len), AtomicU64::new(len));
-        let (room_end, sync_failed) = (AtomicU64::new(0), Mutex::new(false));
-        let is_mapped = io == TableIo::Mmap;
-        Ok(Segment {
+        // A thread that trims or syncs the segment may hold it for longer than its file exists.
+        let key = key.map(LogKey::leave_to_file);
+        Ok(Segment { key, ..Segment::in_file(number, path, file, HEADER_LEN as u64, io) })
+    }
+
+    /// Goes on in segment `number`, which is durable up to `len` and not encrypted. Writes nothing. Returns
+    /// `None` if other bytes follow, or if the file cannot be opened for that.
+    pub(crate) fn reopen(
+        env: &dyn Env,
+        dir: &Path,
+        (number, len): (u64, u64),
+        io: TableIo,
+    ) -> Option<Segment> {
+        let path = FileName::Wal(number).path(dir);
+        // An append to a linked file would change the other directory too.
+        if env.file_len(&path).ok()? != len || env.is_linked(&path) {
+            return None;
+        }
+        let file = env.reopen(&path, len, io == TableIo::Mmap).ok()?;
+        Some(Segment::in_file(number, path, file, len, io))
+    }
+
+    fn in_file(number: u64, path: PathBuf, file: Box<dyn WritableFile>, len: u64, io: TableIo) -> Segment {
+        Segment {
             number,
             path,
             file,
             while_open: Arc::default(),
-            // A thread that trims or syncs the segment may hold it for longer than its file exists.
-            key: key.map(LogKey::leave_to_file),
-            len,
-            synced,
-            room_end,
+            key: None,
+            len: AtomicU64::new(len),
+            synced: AtomicU64::new(len),
+            room_end: AtomicU64::new(0),
+            short_syncs: 0.into(),
             has_rest: AtomicBool::new(false),
-            is_mapped,
-            sync_failed,
-        })
+            mapped_from: (io == TableIo::Mmap).then_some(len),
+            sync_failed: Mutex::new(false),
+        }
     }
 
     /// The number in the file's name.
@@ -206,8 +231,13 @@ impl Segment {
     /// call.
     pub(crate) fn make_room(&self) {
         let (len, room_end) = (self.len(), self.room_end.load(Ordering::Relaxed));
-        if room_end < len + LITTLE_ROOM && len - self.synced() <= SHORT_SYNC {
-            let _ = self.reserve(room_end.max(len));
+        if len - self.synced() > SHORT_SYNC {
+            return;
+        }
+        let syncs = self.short_syncs.fetch_add(1, Ordering::Relaxed);
+        let room = (syncs * ROOM_FOR_A_SYNC).min(ROOM);
+        if syncs >= FEW_SYNCS && room_end < len + room / 8 {
+            let _ = self.reserve(room_end.max(len), room);
         }
     }
 
@@ -217,15 +247,16 @@ impl Segment {
     /// # Errors
     /// `Io` if there is no space. The zeros that were written are then cut off again.
     pub(crate) fn try_room(&self) -> Result<()> {
-        self.reserve(self.len()).map_err(|e| Error::io(&self.path, "make room in", e))
+        self.reserve(self.len(), ROOM).map_err(|e| Error::io(&self.path, "make room in", e))
     }
 
-    /// Writes zeros from `from` on. If the disk has no space for them, stops preallocating and truncates the
-    /// existing zeros. If the truncation fails too, the zeros stay until the segment is closed.
-    fn reserve(&self, from: u64) -> io::Result<()> {
+    /// Writes zeros from `from` on, up to `room` bytes after the records. If the disk has no space for them,
+    /// stops preallocating and truncates the existing zeros. If that fails too, the zeros stay until the
+    /// segment is closed.
+    fn reserve(&self, from: u64, room: u64) -> io::Result<()> {
         let len = self.len();
-        let made = self.file.reserve(from, len + ROOM).inspect_err(|_| drop(self.file.take_back(len)));
-        self.room_end.store(if made.is_ok() { len + ROOM } else { u64::MAX }, Ordering::Relaxed);
+        let made = self.file.reserve(from, len + room).inspect_err(|_| drop(self.file.take_back(len)));
+        self.room_end.store(if made.is_ok() { len + room } else { u64::MAX }, Ordering::Relaxed);
         made
     }
 
@@ -253,7 +284,8 @@ impl Segment {
     /// # Errors
     /// `Io`.
     pub(crate) fn end_here(&self) -> Result<()> {
-        if self.room_end.swap(u64::MAX, Ordering::Relaxed) > 0 || self.is_mapped {
+        let has_grown_mapped = self.mapped_from.is_some_and(|from| self.len() > from);
+        if self.room_end.swap(u64::MAX, Ordering::Relaxed) > 0 || has_grown_mapped {
             self.file.take_back(self.len()).map_err(|e| Error::io(&self.path, "shorten", e))?;
         }
         Ok(())

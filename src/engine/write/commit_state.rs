@@ -12,6 +12,7 @@ use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
 use crate::memtable::{Inserter, Memtable, Size};
 use crate::options::Durability;
+use crate::wal::LogPlace;
 use crate::watches::Watches;
 use esker_table::SeqNo;
 use esker_table::stripes::{LazyStripes, Share};
@@ -189,11 +190,11 @@ impl ActiveMemtable {
 }
 
 impl CommitState {
-    /// `segment` is the number of the log's current segment.
-    pub(super) fn new(next_seqno: SeqNo, segment: u64, is_encrypted: bool) -> CommitState {
+    /// `end` is the place of the log's next record.
+    pub(super) fn new(next_seqno: SeqNo, end: LogPlace, is_encrypted: bool) -> CommitState {
         CommitState {
             next_seqno,
-            log: LogBuffer::new(segment, is_encrypted),
+            log: LogBuffer::new(end, is_encrypted),
             active: BTreeMap::new(),
             active_bytes: 0,
             recent: None,

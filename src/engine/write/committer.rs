@@ -31,7 +31,7 @@ use crate::lock_order::{Guard, Ranked, rank};
 use crate::manifest::KeyspaceId;
 use crate::memtable::Spare;
 use crate::options::Durability;
-use crate::record::MAX_PAYLOAD_LEN;
+use crate::record::{HEADER_LEN, MAX_PAYLOAD_LEN};
 use crate::sync::{Condvar, Ordering, yield_now};
 use crate::wal::{Lsn, Segment};
 use crate::watches::Watch;
@@ -120,8 +120,9 @@ impl Committer {
         log: Log,
         last_seqno: SeqNo,
     ) -> Committer {
-        let segment = log.current.load(Ordering::Relaxed);
-        let mut state = CommitState::new(last_seqno + 1, segment, store.keys().is_encrypted());
+        let len = log.writer.as_ref().map_or(HEADER_LEN as u64, |writer| writer.lock().segment.len());
+        let end = (log.current.load(Ordering::Relaxed), len);
+        let mut state = CommitState::new(last_seqno + 1, end, store.keys().is_encrypted());
         state.log.plans_sync = limits.syncs_on_time;
         Committer {
             backpressure: Backpressure::new(store.clone(), keyspaces, workers.clone(), limits),

@@ -16,7 +16,7 @@ use super::log::LogWriter;
 use crate::context::StoreContext;
 use crate::error::Result;
 use crate::event::Event;
-use crate::manifest::VersionEdit;
+use crate::manifest::{ClosedWal, VersionEdit};
 use crate::record::segment_features;
 use crate::sync::{Ordering, std_lock};
 use crate::wal::Segment;
@@ -268,23 +268,21 @@ impl Committer {
         std_lock(&self.log.closed).values().sum::<u64>() + last
     }
 
-    /// Writes and syncs the whole log, then appends a closing record, which states that everything before it
-    /// is synced. After a clean close, damage before that record cannot be mistaken for a torn tail. If a
-    /// segment is prepared, the record goes there, because the MANIFEST already names that segment. Returns
-    /// the record's segment and the offset after the record.
-    pub(crate) fn close_log(&self) -> Result<(u64, u64)> {
+    /// Writes and syncs the whole log, and returns its end. If a segment is prepared, the log ends there,
+    /// because the MANIFEST already names that segment.
+    pub(crate) fn close_log(&self) -> Result<ClosedWal> {
         self.rotate_if(|state| state.log.next.is_some())?;
-        let (appended, ..) = self.log_end();
-        self.sync_under_locks(appended)?;
+        self.sync_under_locks(self.log_end().0)?;
+        // A sync of several segments appends an empty record.
+        self.sync_under_locks(self.log_end().0)?;
         self.trim_closed_segments();
         if let Some(writer) = &self.log.writer {
             self.trim(&self.lock_writer(writer).segment);
         }
-        let (end, segment, offset) = {
-            let buffer = &mut self.state.lock().log;
-            (buffer.append_payload(&[]), buffer.segment, buffer.offset)
-        };
-        self.sync_under_locks(end)?;
-        Ok((segment, offset))
+        let (segment, len) = self.synced_end();
+        // The offset of an encrypted record is its nonce, and a copy of the store could write another there.
+        // With a subscription, each opening begins an epoch.
+        let may_grow = !self.store.keys().is_encrypted() && !self.log.keeps_changes.load(Ordering::SeqCst);
+        Ok(ClosedWal { segment, len, may_grow })
     }
 }

@@ -143,12 +143,16 @@ impl DirHandleEnv {
 impl Env for DirHandleEnv {
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         let file = self.open_file(path, OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC)?;
-        Ok(Box::new(local_file::LocalFile::new(file)))
+        Ok(Box::new(local_file::LocalFile::new(file, 0)))
     }
 
     fn create_mapped(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         let file = self.open_file(path, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)?;
-        Ok(Box::new(MappedLog::new(file)))
+        Ok(Box::new(MappedLog::new(file, 0)))
+    }
+
+    fn reopen(&self, path: &Path, len: u64, is_mapped: bool) -> io::Result<Box<dyn WritableFile>> {
+        Ok(super::reopened(self.open_file(path, OFlags::RDWR)?, len, is_mapped))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {

@@ -22,6 +22,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LocalEnv;
 
+/// See [`Env::reopen`].
+fn reopened(file: File, len: u64, is_mapped: bool) -> Box<dyn WritableFile> {
+    match is_mapped {
+        #[cfg(target_os = "linux")]
+        true => Box::new(MappedLog::new(file, len)),
+        _ => Box::new(LocalFile::new(file, len)),
+    }
+}
+
 impl Env for LocalEnv {
     #[cfg(target_os = "linux")]
     fn hold(&self, dir: &Path) -> io::Result<Option<Arc<dyn Env>>> {
@@ -43,14 +52,18 @@ impl Env for LocalEnv {
 
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         let file = OpenOptions::new().write(true).create(true).truncate(true).open(path)?;
-        Ok(Box::new(LocalFile::new(file)))
+        Ok(Box::new(LocalFile::new(file, 0)))
     }
 
     #[cfg(target_os = "linux")]
     fn create_mapped(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(true).open(path)?;
-        Ok(Box::new(MappedLog::new(file)))
+        Ok(Box::new(MappedLog::new(file, 0)))
+    }
+
+    fn reopen(&self, path: &Path, len: u64, is_mapped: bool) -> io::Result<Box<dyn WritableFile>> {
+        Ok(reopened(OpenOptions::new().read(true).write(true).open(path)?, len, is_mapped))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {

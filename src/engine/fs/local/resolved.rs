@@ -43,6 +43,9 @@ impl Env for ResolvedEnv {
     fn create_mapped(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         LocalEnv.create_mapped(&self.at(path))
     }
+    fn reopen(&self, path: &Path, len: u64, is_mapped: bool) -> io::Result<Box<dyn WritableFile>> {
+        LocalEnv.reopen(&self.at(path), len, is_mapped)
+    }
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
         LocalEnv.open(&self.at(path))
     }

@@ -69,6 +69,12 @@ impl File {
         self.end += bytes.len();
     }
 
+    /// Lets the next append begin at the offset `len`.
+    pub(super) fn append_at(&mut self, len: usize) {
+        self.end = len.min(self.live.len());
+        self.dirty_from = self.dirty_from.min(self.end);
+    }
+
     /// Writes the beginning of an append that failed for lack of space. The next append overwrites it.
     pub(super) fn spill(&mut self, bytes: &[u8]) {
         let end = self.end;

@@ -441,6 +441,16 @@ impl Env for SimEnv {
         self.create_file(path, true)
     }
 
+    fn reopen(&self, path: &Path, len: u64, is_mapped: bool) -> io::Result<Box<dyn WritableFile>> {
+        let id = self.look(Op::Open, path, len, |state| {
+            let id = state.disk.find_file(path)?;
+            state.disk.hold(id);
+            state.disk.file(id).append_at(place(len));
+            Ok(id)
+        })?;
+        Ok(Box::new(SimFile::new(self.clone(), id, path, is_mapped)))
+    }
+
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
         let (id, len) = self.look(Op::Open, path, 0, |state| {
             let id = state.disk.find_file(path)?;

@@ -68,7 +68,7 @@ fn everything() -> VersionEdit {
         last_seqno: Some(30009),
         oldest_wal: Some(9),
         newest_wal: Some(11),
-        closed_wal: Some((9, 4711)),
+        closed_wal: Some(ClosedWal { segment: 9, len: 4711, may_grow: true }),
         repaired: Some(300),
         lifetimes_changed_after: Some(41),
         next_keyspace: Some(4),

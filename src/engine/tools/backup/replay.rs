@@ -12,7 +12,7 @@ use crate::encryption::Keys;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::key_file;
-use crate::manifest::{self, StoreState, VersionSet};
+use crate::manifest::{self, ClosedWal, StoreState, VersionSet};
 use crate::options::Recovery;
 use crate::record::{LogHeader, LogKind, WholeSegment};
 use esker_table::SeqNo;
@@ -84,7 +84,7 @@ impl Store<'_> {
         let (set, report) = VersionSet::load(env, dir, &self.keys, Recovery::Absolute, true)?;
         let (mut state, number) = (set.state(), set.new_file_number());
         let unclosed = || Error::corruption(&report.manifest, 0, "it does not say where the log ends");
-        let (previous, previous_end) = state.closed_wal.ok_or_else(unclosed)?;
+        let ClosedWal { segment: previous, len: previous_end, .. } = state.closed_wal.ok_or_else(unclosed)?;
         let segment =
             WholeSegment::new(&LogHeader { kind: LogKind::Wal, number, previous, previous_end }, &self.keys);
         (state.newest_wal, state.next_file) = (number, number + 1);
@@ -96,7 +96,8 @@ impl Store<'_> {
         let path = FileName::Wal(state.newest_wal).path(self.dir);
         let mut output = Output::create(env, &path)?;
         output.append(&bytes).and_then(|()| output.sync())?;
-        state.closed_wal = Some((state.newest_wal, bytes.len() as u64));
+        state.closed_wal =
+            Some(ClosedWal { segment: state.newest_wal, len: bytes.len() as u64, may_grow: false });
         manifest::write_store(env, self.dir, &self.keys, &state).map(|_| state)
     }
 
@@ -105,7 +106,7 @@ impl Store<'_> {
     fn flush(&mut self, state: &StoreState) -> Result<bool> {
         let mut builder = self.builder.clone().env(self.storage.env.clone());
         self.uncompacted_stages += 1;
-        let stage_bytes = state.closed_wal.map_or(0, |(_, len)| len);
+        let stage_bytes = state.closed_wal.map_or(0, |closed| closed.len);
         let table_bytes: u64 = state.files().map(|file| file.len()).sum();
         let compacts = self.uncompacted_stages * stage_bytes * GROWTH_SHARE >= table_bytes
             || self.uncompacted_stages == MAX_UNCOMPACTED_STAGES;

@@ -532,7 +532,7 @@ fn what_the_manifest_knows_is_held_against_the_log() {
     log.write(3, 1, &["a"], true);
     let last = log.write(5, 3, &["b", "c"], true);
     let mode = Recovery::TolerateTornTail;
-    let known = |oldest, newest, end| Known { oldest, newest, end };
+    let known = |oldest, newest, end| Known { oldest, newest, end, may_grow: false };
     let whole = Some((5, last.len()));
     assert_eq!(log.replay_knowing(mode, &known(2, 5, whole)).unwrap().0.len(), 3);
     // Segment 1 is needed, but it is missing.
@@ -614,7 +614,8 @@ fn room_behind_the_records_is_no_part_of_the_log() {
         let dir = scratch.path().join("store");
         env.create_dir_all(&dir).unwrap();
         let segment = Segment::create(env.as_ref(), &dir, 1, 0).unwrap();
-        segment.make_room();
+        // The first few syncs get no zeros.
+        (0..8).for_each(|_| segment.make_room());
         fill(&segment, &["first", "second"], true);
         let (path, written) = (FileName::Wal(1).path(&dir), segment.len());
         let has_room = cfg!(unix) || env.background() == crate::fs::Background::Stepped;

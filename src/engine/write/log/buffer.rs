@@ -73,14 +73,15 @@ pub(crate) struct LogBuffer {
 }
 
 impl LogBuffer {
-    pub(crate) fn new(segment: u64, is_encrypted: bool) -> LogBuffer {
+    /// For a log that is durable up to `offset` in `segment`.
+    pub(crate) fn new((segment, offset): LogPlace, is_encrypted: bool) -> LogBuffer {
         LogBuffer {
             segment,
             framing: Framing::of(segment, is_encrypted),
             plans_sync: false,
-            offset: HEADER_LEN as u64,
+            offset,
             begin: HEADER_LEN as u64,
-            synced: (segment, HEADER_LEN as u64),
+            synced: (segment, offset),
             records: Vec::with_capacity(FIRST_BUFFER),
             lease: None,
             appended: 0,
@@ -252,7 +253,7 @@ mod tests {
                 Salvage::open(source, Path::new("log"), LogKind::Wal, buffer.segment, &Keys::NONE).unwrap();
             salvage.next().unwrap().unwrap().link().unwrap()
         };
-        let mut buffer = LogBuffer::new(1, false);
+        let mut buffer = LogBuffer::new((1, HEADER_LEN as u64), false);
         buffer.append_payload(&[b"first"]);
         let first = buffer.offset;
         buffer.rotate(|| 2);

@@ -42,8 +42,8 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Creates a log that appends to `segment`, which must be new and empty. If `segment` is `None`, the log
-    /// is read-only. `closed` maps the numbers of the older segments on disk to their lengths.
+    /// Creates a log that appends to `segment`, which must be durable. If `segment` is `None`, the log is
+    /// read-only. `closed` maps the numbers of the older segments on disk to their lengths.
     pub(crate) fn new(segment: Option<Segment>, closed: BTreeMap<u64, u64>, io: TableIo) -> Log {
         let writer = |segment| LogWriter {
             lease: Lease::of(&segment),
