@@ -27,6 +27,8 @@ pub(crate) enum Action {
     Large(Large),
     /// Seek, overwrite and delete at once, as other stores do, and print tables of medians.
     Mixed(crate::mixed::Mixed),
+    /// Use thousands of keyspaces, tiny stores and short runs, and print a table of medians.
+    Embedded(crate::embedded::Embedded),
     /// Load the pairs of files into Esker and RocksDB, compact them, and print the sizes of the tables.
     Sizes(crate::sizes::Sizes),
     /// Print the tables of earlier measurements, also of an interrupted campaign.

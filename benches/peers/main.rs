@@ -25,7 +25,8 @@
 //! | [`campaign`] | rounds, directories and child processes |
 //! | [`large`] | the comparison on a store much larger than memory |
 //! | [`mixed`] | the comparison on stores that are read and written at once |
-//! | [`mod@rerun`] | the child processes of these two |
+//! | [`embedded`] | the comparison with many tenants, tiny stores and short runs |
+//! | [`mod@rerun`] | the child processes of these three |
 //! | [`sizes`] | the comparison of the tables for real data |
 //! | [`header`] | time, settings and versions |
 //! | [`machine`] | the machine |
@@ -43,6 +44,7 @@ mod command;
 mod confinement;
 mod data;
 mod device;
+mod embedded;
 #[cfg(test)]
 mod example;
 mod files;
@@ -164,6 +166,7 @@ fn main() -> ExitCode {
         Action::Run(arguments) => run(&arguments),
         Action::Large(arguments) => large::run(&arguments),
         Action::Mixed(arguments) => mixed::run(&arguments),
+        Action::Embedded(arguments) => embedded::run(&arguments),
         Action::Sizes(arguments) => sizes::run(&arguments),
         Action::Table(arguments) => table(&arguments),
         Action::Plot(arguments) => plot(&arguments),

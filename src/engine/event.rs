@@ -4,7 +4,7 @@ use crate::error::Error;
 use crate::job::Job;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -153,15 +153,25 @@ impl<F: Fn(&Event) + Send + Sync> EventListener for F {
     }
 }
 
-/// All listeners.
+/// Enters a span of the crate `tracing` for the store in a directory, until the end of the block.
+macro_rules! span {
+    ($name:literal, $dir:expr) => {
+        #[cfg(feature = "tracing")]
+        let _span = tracing::info_span!($name, store = %$dir.display()).entered();
+    };
+}
+pub(crate) use span;
+
+/// All listeners of the store in `dir`.
 pub(crate) struct Events {
+    dir: PathBuf,
     listeners: Vec<Arc<dyn EventListener>>,
     jobs: AtomicU64,
 }
 
 impl Events {
-    pub(crate) fn new(listeners: Vec<Arc<dyn EventListener>>) -> Events {
-        Events { listeners, jobs: AtomicU64::new(0) }
+    pub(crate) fn new(dir: &Path, listeners: Vec<Arc<dyn EventListener>>) -> Events {
+        Events { dir: dir.to_owned(), listeners, jobs: AtomicU64::new(0) }
     }
 
     pub(crate) fn emit(&self, event: &Event) {
@@ -191,10 +201,10 @@ impl Events {
         #[cfg(feature = "tracing")]
         match event {
             Event::BackgroundError { .. } | Event::ReadOnly { .. } | Event::Damage { .. } => {
-                tracing::error!(?event)
+                tracing::error!(store = %self.dir.display(), ?event)
             }
-            Event::Stalled { .. } => tracing::warn!(?event),
-            _ => tracing::info!(?event),
+            Event::Stalled { .. } => tracing::warn!(store = %self.dir.display(), ?event),
+            _ => tracing::info!(store = %self.dir.display(), ?event),
         }
         self.call_all(|listener| listener.on_event(event))
     }
@@ -214,6 +224,43 @@ impl Events {
 
 impl fmt::Debug for Events {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Events({})", self.listeners.len())
+        write!(f, "Events({}, {})", self.dir.display(), self.listeners.len())
+    }
+}
+
+#[cfg(all(test, not(loom)))]
+#[cfg(feature = "tracing")]
+mod tests {
+    use crate::sync::std_lock;
+    use std::sync::Mutex;
+    use tracing::log;
+
+    struct Lines(Mutex<Vec<String>>);
+
+    impl log::Log for Lines {
+        fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+            true
+        }
+
+        fn log(&self, record: &log::Record<'_>) {
+            std_lock(&self.0).push(record.args().to_string());
+        }
+
+        fn flush(&self) {}
+    }
+
+    #[test]
+    fn spans_and_events_name_their_store_also_for_the_crate_log() {
+        static LINES: Lines = Lines(Mutex::new(Vec::new()));
+        log::set_logger(&LINES).unwrap();
+        log::set_max_level(log::LevelFilter::Info);
+        let dir = tempfile::tempdir().unwrap();
+        let db = crate::Db::open(dir.path()).unwrap();
+        db.put("key", "value").and_then(|()| db.compact(..)).and_then(|()| db.close()).unwrap();
+        let store = format!("store={}", dir.path().display());
+        for what in ["open;", "flush;", "compaction;", "close;", "event=FlushEnd"] {
+            let has = |line: &String| line.contains(what) && line.contains(&store);
+            assert!(std_lock(&LINES.0).iter().any(has), "{what} {:?}", LINES.0);
+        }
     }
 }

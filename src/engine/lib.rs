@@ -109,6 +109,7 @@ pub mod stats {
     pub use crate::event::{Event, EventListener};
     pub use crate::job::{Job, JobKind, JobStage, JobTable};
     pub use crate::maintenance::UnreadableTable;
+    pub use crate::read::Estimate;
     pub use crate::scrub::ScrubStats;
     pub use crate::store::{BackupStats, RecoveryReport};
     pub use crate::wal::TornLog;

@@ -108,7 +108,7 @@ const FLOORS: &[(&str, &str)] = &[
         "src/engine/read",
         "bounds key_head point position spare toll < chain_cache key_range level_cursor ttl_buckets < read_state source < get \
          merge_cursor snapshot_list < estimate newer_writes operand_chain options skipped_deletes < \
-         saved_value tombstones < visible < cursor scan < count range",
+         saved_value tombstones < visible < cursor scan < count range range_estimate",
     ),
     ("src/engine/record", "header packed < reader text < salvage writer"),
     ("src/engine/retention", "epochs frontier < ledger"),
@@ -139,7 +139,10 @@ const FLOORS: &[(&str, &str)] = &[
         "ages options outbox signals tail < backlog < job < base pruner < shipper",
     ),
     ("src/engine/tools/repair", "knowledge < rebuild records report < log"),
-    ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),
+    (
+        "src/engine/transaction",
+        "options own_range_deletes writes < own_writes retry < memory < range < cursor reads",
+    ),
     ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes fetch ingest"),
     ("src/engine/value_tables", "repair < reader writer < moves"),
     ("src/engine/wal", "follow replay segment"),

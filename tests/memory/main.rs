@@ -7,8 +7,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-use esker::options::{CompactionStrategy, TableIo};
-use esker::{Db, KeyspaceOptions};
+use esker::options::{ByLevel, CompactionStrategy, TableIo};
+use esker::{Db, KeyspaceOptions, Readable};
 use esker_test_depth::by_depth;
 use esker_tests::counting::{Counting, held, held_now};
 use std::sync::Mutex;
@@ -280,5 +280,68 @@ fn the_statistics_show_what_keyspaces_take() {
         compare(&format!("{pairs} pairs in a memtable"));
         db.flush().unwrap();
         compare(&format!("{} tables", round + 1));
+    }
+}
+
+/// The index of a short pair is many times its size.
+#[test]
+fn the_index_of_a_transaction_stays_within_the_budget() {
+    const BUDGET: usize = 4 << 20;
+    const PAIRS: u64 = 250_000;
+    let _alone = COUNTING.lock().unwrap();
+    let peak = |read_every: u64| {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::builder().memory_budget(BUDGET).open(dir.path()).unwrap();
+        let whole_cache = db.stats().cache_capacity;
+        let mut shown = 0;
+        let peak = held(|| {
+            let tx = db.begin();
+            for n in 1..=PAIRS {
+                tx.put(key(n), n.to_be_bytes()).unwrap();
+                if n.is_multiple_of(read_every) {
+                    assert_eq!(tx.get(key(n / 2)).unwrap().unwrap(), (n / 2).to_be_bytes());
+                }
+                if n.is_multiple_of(1000) {
+                    let stats = db.stats();
+                    assert!(stats.cache_capacity <= whole_cache.saturating_sub(stats.transaction_bytes));
+                    shown = shown.max(stats.transaction_bytes as usize);
+                }
+            }
+            tx.commit().unwrap();
+        });
+        assert!(shown > BUDGET / 4 && shown <= BUDGET / 4 * 3, "{shown} bytes are shown");
+        assert_eq!((db.stats().transaction_bytes, db.len().unwrap()), (0, PAIRS));
+        peak
+    };
+    let without_reads = peak(u64::MAX);
+    for with_reads in [1000, 80_000].map(peak) {
+        assert!(with_reads < without_reads + BUDGET, "{with_reads} bytes against {without_reads}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_store_that_is_larger_than_the_address_space_is_read() {
+    const LIMIT_KIB: u64 = 192 << 10;
+    const VALUE: usize = 4000;
+    let Ok(dir) = std::env::var("ESKER_LIMITED") else {
+        let (_alone, dir) = (COUNTING.lock().unwrap(), tempfile::tempdir().unwrap());
+        let again = format!("ulimit -v {LIMIT_KIB} && exec \"$0\" larger_than_the_address_space");
+        let mut shell = std::process::Command::new("sh");
+        // The C library would reserve 64 MiB for each thread.
+        shell.env("ESKER_LIMITED", dir.path()).env("MALLOC_ARENA_MAX", "1");
+        let output = shell.arg("-c").arg(again).arg(std::env::current_exe().unwrap()).output().unwrap();
+        let printed = String::from_utf8_lossy(&output.stdout);
+        return assert!(printed.contains("1 passed"), "{output:?}");
+    };
+    let options = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
+    let db = Db::builder().memory_budget(16 << 20).keyspace_defaults(options).open(&dir).unwrap();
+    let pairs = (LIMIT_KIB << 10) / VALUE as u64 * 5 / 4;
+    (0..pairs).for_each(|n| db.put(n.to_be_bytes(), [n as u8; VALUE]).unwrap());
+    db.flush().unwrap();
+    assert!(db.approximate_size(..).unwrap() > LIMIT_KIB << 10);
+    for db in [Db::open_reader(&dir).unwrap(), db] {
+        let is_right = |n: u64| db.get(n.to_be_bytes()).unwrap().unwrap() == [n as u8; VALUE];
+        assert!((0..pairs).step_by(50).all(is_right));
     }
 }

@@ -36,3 +36,26 @@ fn a_key_with_many_versions_misleads_no_estimate() {
     db.put("key", "").unwrap();
     assert_eq!(db.approximate_len().unwrap(), 1);
 }
+
+#[test]
+fn the_estimate_of_a_range_is_close_in_tables_and_in_memtables() {
+    const KEYS: u64 = 100_000;
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path()).unwrap();
+    let check = |live: u64| {
+        for (from, count) in [(0, KEYS), (30_000, 50_000), (77_000, 8_000), (41_230, 990), (5, 0)] {
+            let found = db.estimate(super::ordered_key(from)..super::ordered_key(from + count)).unwrap();
+            let keys = count * live / 10;
+            let slack = if keys < 1000 { 0 } else { keys / 5 };
+            assert!(found.keys.abs_diff(keys) <= slack, "{found:?} for {keys} keys from {from}");
+            assert!((keys * 80..=keys * 220).contains(&found.bytes), "{found:?} for {keys} keys");
+        }
+    };
+    let put = |n: u64| db.put(super::ordered_key(n * 7919 % KEYS), super::noise(n, 104)).unwrap();
+    (0..KEYS).for_each(put);
+    check(10);
+    db.flush().unwrap();
+    check(10);
+    (0..KEYS).step_by(10).for_each(|n| db.delete(super::ordered_key(n)).unwrap());
+    check(9);
+}

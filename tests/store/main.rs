@@ -35,6 +35,7 @@ mod long_commits;
 mod long_values;
 mod many_keyspaces;
 mod many_tables;
+mod numbers;
 mod old_tables;
 mod operators;
 mod own_formats;

@@ -58,8 +58,8 @@ fn tiny_memtables_stay_within_the_budget_and_take_it_from_the_cache() {
     let unused = db.stats().keyspace_bytes;
     assert!(db.stats().cache_capacity + unused <= whole_cache + BUDGET / 32);
     keyspaces.iter().for_each(|keyspace| keyspace.put("key", "value").unwrap());
-    let stats = db.stats();
-    assert!(stats.sealed_bytes > 0 && stats.keyspace_bytes < unused + BUDGET / 4 + (64 << 10), "{stats:?}");
+    let active = db.stats().keyspaces.iter().filter(|keyspace| keyspace.memtables[0].1 > 0).count() as u64;
+    assert!(active > 100 && active * 3000 < BUDGET / 4, "{active} memtables");
     assert!(keyspaces.iter().all(|keyspace| keyspace.contains_key("key").unwrap()));
 }
 

@@ -18,6 +18,7 @@ mod recovery;
 mod rot;
 mod serializable;
 mod surface;
+mod tenants;
 mod threads;
 mod transactions;
 mod writers;

@@ -12,7 +12,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ),
     (
         "Keyspace",
-        "approximate_size compaction_due id keyspace_stats kind name operator_name options unreadable_tables view with",
+        "approximate_size compaction_due estimate id keyspace_stats kind name operator_name options unreadable_tables view with",
     ),
     ("Keyspace", "cursor_within cursor_beside"),
     ("Keyspace Scoped Typed", "fetch"),

@@ -23,6 +23,13 @@ pub(crate) struct Lmdb {
     pub(crate) pairs: Database<'static, Bytes, Bytes>,
 }
 
+pub(crate) fn open_env(dir: &Path, options: &mut EnvOpenOptions, flags: EnvFlags) -> Result<Env> {
+    // SAFETY: the process opens one environment at a time in a directory, and nobody else uses that. The
+    // writes of a killed process are in the system's cache, so its files can be opened again. After a crash
+    // of the system, the next campaign deletes the files before it opens a store.
+    Ok(unsafe { options.flags(flags).open(dir)? })
+}
+
 impl Lmdb {
     pub(crate) fn open(dir: &Path, is_synced: bool, is_limited: bool) -> Result<Lmdb> {
         let mut options = EnvOpenOptions::new();
@@ -31,10 +38,7 @@ impl Lmdb {
         flags.set(EnvFlags::NO_SYNC, !is_synced);
         // With limited memory, pages that are read ahead would displace others that are needed sooner.
         flags.set(EnvFlags::NO_READ_AHEAD, is_limited);
-        // SAFETY: the process opens one environment, in a directory that nobody else uses. The writes of a
-        // killed process are in the system's cache, so its files can be opened again. After a crash of the
-        // system, the next campaign deletes the files before it opens a store.
-        let env = unsafe { options.flags(flags).open(dir)? };
+        let env = open_env(dir, &mut options, flags)?;
         let created = env.create_databases_and_commit(env.write_txn()?, |opener, transaction| {
             opener.create_database(transaction, None).map(CommitOrAbort::<_, ()>::Commit)
         })?;

@@ -4,7 +4,7 @@ use super::handle::Handle;
 use super::{Keyspace, Snapshot, Spilled, Stats, large, stats};
 use crate::background::{self, Pool};
 use crate::batch::WriteBatch;
-use crate::conflicts::ReadSet;
+use crate::conflicts::{OutsideWrites, ReadSet};
 use crate::error::Result;
 use crate::in_memory::Limit;
 use crate::options::Durability;
@@ -133,6 +133,31 @@ impl Db {
             return large::commit(core, &mut spilled, ops.count(), &mut ReadSet::default(), false).map(drop);
         }
         self.run_write(None, &ops, options, Until::Durable).map(drop)
+    }
+
+    /// Calls `write`, and also returns the sequence number of the last commit that it has made to this store
+    /// on this thread, or `None` if it has made none. That works for every way to write: a put, a batch, a
+    /// transaction or an ingest. A commit of several operations has the number of its last one. A snapshot,
+    /// or a [reader](Db::open_reader), has the commit if its `seqno` is at least that.
+    ///
+    /// # Errors
+    /// That of `write`.
+    ///
+    /// ```
+    /// let db = esker::Db::in_memory()?;
+    /// let ((), first) = db.numbered(|| db.put("visits", "1"))?;
+    /// let (old, second) = db.numbered(|| db.transaction(|tx| {
+    ///     let old = tx.get("visits")?;
+    ///     tx.put("visits", "2")?;
+    ///     Ok(old)
+    /// }))?;
+    /// assert!(old.is_some() && first < second && second == Some(db.snapshot().seqno()));
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    #[doc(alias("sequence_number", "commit_seqno"))]
+    pub fn numbered<T, E>(&self, write: impl FnOnce() -> Result<T, E>) -> Result<(T, Option<u64>), E> {
+        let (written, seqno) = OutsideWrites::last_of(self.core().id, write);
+        written.map(|result| (result, seqno))
     }
 
     /// Writes a batch without waiting for its durability. The batch is visible when this returns. The

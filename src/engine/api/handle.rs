@@ -4,6 +4,7 @@ use crate::background::{self, Pool, Threads};
 use crate::batch::Ops;
 use crate::conflicts::{OutsideWrites, ReadSet};
 use crate::error::{Error, Result};
+use crate::event::span;
 use crate::in_memory::Limit;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::VersionEdit;
@@ -175,6 +176,7 @@ impl Handle {
         if core.is_inherited() {
             return Ok(());
         }
+        span!("close", core.store.dir);
         core.scrubber.stop();
         // If the disk was full, it may have space again.
         if health.is_short() {
@@ -299,8 +301,8 @@ fn has_space(core: &Core) -> bool {
 /// notices. Also records what has expired, so that it stays expired if the next opening gives a longer time
 /// to live.
 fn close_log(core: &Core) -> Result<()> {
-    // The sync comes first, because a failure of the next two steps makes the store read-only. That costs only
-    // the time of a replay.
+    // The sync comes first, because a failure of the next two steps makes the store read-only. That costs
+    // only the time of a replay.
     core.sync_log()?;
     if let Some(keyspaces) = worth_a_flush(core) {
         let _ = background::flush_keyspaces(core, &keyspaces);

@@ -452,8 +452,32 @@ impl Keyspace {
         &self.state.options.kind
     }
 
+    /// Estimates the keys and bytes of a range, in tables and memtables, for example to plan a query. The
+    /// number of keys is exact below 1,000. Above that, a key counts once for each of its versions that no
+    /// compaction has removed yet, also if it has expired or lies in a deleted range. The call costs about
+    /// as much as a scan of those 1,000 keys.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    ///
+    /// ```
+    /// let db = esker::Db::in_memory()?;
+    /// for i in 0..10_000u32 {
+    ///     db.put(i.to_be_bytes(), [7; 100])?;
+    /// }
+    /// assert_eq!(db.estimate(..10u32.to_be_bytes())?.keys, 10);
+    /// assert!((4_000..6_000).contains(&db.estimate(5_000u32.to_be_bytes()..)?.keys));
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    #[doc(alias("cardinality", "approximate_count"))]
+    pub fn estimate(&self, range: impl KeyRange) -> Result<crate::read::Estimate> {
+        let bounds = range.bounds();
+        let (state, point) = self.cursor_parts(Reach::Within(&bounds), &ReadOptions::default())?;
+        state.estimate(point, bounds)
+    }
+
     /// The approximate size of a range on disk, in bytes. Memtables count only for `..`, the range of the
-    /// whole keyspace.
+    /// whole keyspace. [`estimate`](Keyspace::estimate) counts them for any range.
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get).

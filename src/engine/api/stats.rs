@@ -93,6 +93,9 @@ pub struct Stats {
     /// About the memory of the keyspaces themselves: their state, the records of their tables, and what their
     /// active memtables take beside the entries. The block cache leaves that much of the budget to them.
     pub keyspace_bytes: u64,
+    /// The memory of the writes of open transactions, with their indexes. Each is rounded down to a 32nd of
+    /// the budget. The block cache leaves that much to them too.
+    pub transaction_bytes: u64,
     /// Snapshots that exist.
     pub snapshots: u64,
     /// When the oldest of them was taken, in milliseconds since 1970.
@@ -328,6 +331,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         memtable_bytes: core.committer.backpressure.active_bytes() as u64,
         sealed_bytes: backpressure.sealed_bytes() as u64,
         keyspace_bytes: core.keyspace_bytes(),
+        transaction_bytes: core.caches.transaction_bytes.load(Ordering::Relaxed) as u64,
         snapshots: core.snapshots.count() as u64,
         oldest_snapshot_millis: core.snapshots.earliest_millis(),
         oldest_wal_segment: core.committer.log.oldest_segment(),

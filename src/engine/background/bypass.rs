@@ -12,6 +12,7 @@
 //! | a repair | taking no entry from the log that is older than the change |
 
 use super::flush::{flush_in_passing, flush_keyspaces};
+use crate::conflicts::OutsideWrites;
 use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::manifest::{KeyspaceEdit, KeyspaceId, Version, VersionEdit};
@@ -81,7 +82,9 @@ impl<'a> Bypass<'a> {
         // Publish the sequence number even after a failure, because later writes wait for it.
         core.committer.publish.publish(ticket);
         core.note_tables();
-        applied.map(|()| last)
+        applied?;
+        OutsideWrites::note_bypass(core.id, last);
+        Ok(last)
     }
 }
 

@@ -16,7 +16,7 @@ use super::new_tables::{discard, install, job_context};
 use super::told_job::ToldJob;
 use crate::compaction::{self, Flushed};
 use crate::error::{Error, Result};
-use crate::event::Event;
+use crate::event::{Event, span};
 use crate::job::JobKind;
 use crate::keyspaces::{KeyspaceState, Sealed};
 use crate::lock_order::Guard;
@@ -161,6 +161,7 @@ fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool>
     if flushes.is_empty() {
         return Ok(false);
     }
+    span!("flush", core.store.dir);
     let (began, taken) = (core.store.env.monotonic(), core.committer.backpressure.taken_bytes());
     let jobs = Vec::from_iter(
         flushes.iter().map(|flush| ToldJob::begin(core, flush.keyspace, JobKind::Flush, [], 0)),

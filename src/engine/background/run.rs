@@ -8,7 +8,7 @@ use super::new_tables::{job_context, replace_tables};
 use super::told_job::ToldJob;
 use crate::compaction::{self, Between, Choice, Done, JobContext, Pick, Reason, Region, Report, picker};
 use crate::error::{Error, Result};
-use crate::event::Event;
+use crate::event::{Event, span};
 use crate::hook::CompactionInfo;
 use crate::job::JobKind;
 use crate::keyspaces::KeyspaceState;
@@ -52,6 +52,7 @@ pub(super) fn with_job<T>(
         keyspace.claims.running().iter().any(|claimed| claimed.has_runs_of(&Region::of(&pick.choice))),
         "{pick:?} has no claim"
     );
+    span!("compaction", core.store.dir);
     let began = core.store.env.monotonic();
     let told = tell_begun(core, keyspace, &pick);
     let giving_way = GivingWay::new(core, keyspace, pick.reason);

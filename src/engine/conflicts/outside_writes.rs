@@ -4,6 +4,8 @@
 //! takes effect at once. If it changes what the transaction has read, the closure runs again, and so does the
 //! write, without end. One such conflict is allowed, because a closure may create a key that it misses. But
 //! the write is refused when it comes again, so it takes effect once.
+//!
+//! The same watch tells a caller the sequence number of a closure's last write.
 
 use super::read_set::ReadSet;
 use crate::batch::Ops;
@@ -28,8 +30,11 @@ thread_local! {
 #[derive(Default)]
 pub(crate) struct OutsideWrites {
     store: u64,
-    /// Those of the current attempt.
+    /// Those of the current attempt, up to this many.
     made: Vec<Write>,
+    remembered: usize,
+    /// The sequence number of the last one.
+    last: Option<SeqNo>,
     /// Those that have caused a conflict, each with the error for its repetition.
     refused: Vec<(Write, Error)>,
 }
@@ -62,7 +67,13 @@ fn with_running<T>(change: impl FnOnce(&mut Vec<OutsideWrites>) -> T) -> Option<
 
 impl OutsideWrites {
     pub(crate) fn new(store: u64) -> OutsideWrites {
-        OutsideWrites { store, ..OutsideWrites::default() }
+        OutsideWrites { store, remembered: REMEMBERED, ..OutsideWrites::default() }
+    }
+
+    /// Runs a closure, and also returns the sequence number of its last write to the store.
+    pub(crate) fn last_of<T>(store: u64, closure: impl FnOnce() -> T) -> (T, Option<SeqNo>) {
+        let mut writes = OutsideWrites { store, ..OutsideWrites::default() };
+        (writes.watch(closure), writes.last)
     }
 
     /// Runs one attempt of the closure.
@@ -123,8 +134,19 @@ impl OutsideWrites {
         with_running(|running| {
             for closure in running.iter_mut().filter(|one| one.store == store) {
                 let writes = ops.iter().map(|op| Write { seqno, keyspace: op.keyspace, keys: op.bounds() });
-                closure.made.extend(writes.take(REMEMBERED - closure.made.len()));
+                closure.made.extend(writes.take(closure.remembered - closure.made.len()));
+                closure.last = Some(seqno);
             }
+        });
+    }
+
+    /// The same for a change that has bypassed the log.
+    pub(crate) fn note_bypass(store: u64, seqno: SeqNo) {
+        with_running(|running| {
+            running
+                .iter_mut()
+                .filter(|one| one.store == store)
+                .for_each(|closure| closure.last = Some(seqno));
         });
     }
 }

@@ -3,9 +3,9 @@
 //! A map or a descriptor keeps the file readable, as far as the [quota](super::TableQuota) goes. Beyond that
 //! the file is opened on demand. Its length and its fingerprint then prove that it is still the same.
 
-use super::Env;
 use super::eviction::Permit;
 use super::lazy_file::Opened;
+use super::{Env, if_room};
 use esker_table::ByteSource;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -40,17 +40,20 @@ impl HeldFile {
         let (quota, fingerprint, len) = (env.table_quota(), env.fingerprint(path), env.file_len(path)?);
         // A damaged table may be empty, and then cannot be mapped.
         let hold = if len == 0 { Hold::Descriptor } else { hold };
-        let bytes = if hold != Hold::Map
-            && let Some(permit) = quota.held_descriptor(env.file_limit())
-        {
-            Some((env.open(path)?, permit))
-        } else if hold != Hold::Descriptor
+        let open = || match quota.held_descriptor(env.file_limit()) {
+            Some(permit) => env.open(path).map(|file| Some((file, permit))),
+            None => Ok(None),
+        };
+        let mut bytes = if hold == Hold::Map { None } else { open()? };
+        if bytes.is_none()
+            && hold != Hold::Descriptor
             && let Some(permit) = quota.held_map()
         {
-            Some((env.map(path, len)?, permit))
-        } else {
-            None
-        };
+            bytes = match if_room(env.map(path, len))? {
+                Some(map) => Some((map, permit)),
+                None => open()?,
+            };
+        }
         Ok(HeldFile { env: env.clone(), path: path.to_owned(), next_path: None, len, fingerprint, bytes })
     }
 

@@ -43,7 +43,37 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[cfg(unix)]
 const READ_AHEAD: usize = 1 << 20;
 
-/// Maps the first `len` bytes of a complete table. The file may be closed afterwards.
+/// Under a limit on the address space, tables get 1/`SHARE` of it. Otherwise they would fill it, and the next
+/// allocation would end the process.
+#[cfg(target_os = "linux")]
+const SHARE: u64 = 4;
+
+/// The bytes of all mapped tables of the process.
+#[cfg(target_os = "linux")]
+static MAPPED: AtomicU64 = AtomicU64::new(0);
+
+/// Counts as a part of [`MAPPED`] until it is dropped.
+#[cfg(target_os = "linux")]
+struct Addresses(u64);
+
+#[cfg(target_os = "linux")]
+impl Addresses {
+    fn take(len: u64) -> io::Result<Addresses> {
+        let limit = rustix::process::getrlimit(rustix::process::Resource::As).current.unwrap_or(u64::MAX);
+        let (before, taken) = (MAPPED.fetch_add(len, Ordering::Relaxed), Addresses(len));
+        if before + len > limit / SHARE { Err(io::ErrorKind::OutOfMemory.into()) } else { Ok(taken) }
+    }
+}
+
+#[cfg(target_os = "linux")]
+impl Drop for Addresses {
+    fn drop(&mut self) {
+        MAPPED.fetch_sub(self.0, Ordering::Relaxed);
+    }
+}
+
+/// Maps the first `len` bytes of a complete table. The file may be closed afterwards. Fails with
+/// `OutOfMemory` if the address space has no room for it.
 pub(super) fn map(file: &File, len: u64) -> io::Result<Arc<dyn ByteSource>> {
     Ok(Arc::new(MappedFile::new(file, len)?))
 }
@@ -57,6 +87,8 @@ struct MappedFile {
     bytes: Slice,
     #[cfg(target_os = "linux")]
     pages: SeenPages,
+    #[cfg(target_os = "linux")]
+    _addresses: Addresses,
 }
 
 /// Remembers which pages of a map have been seen in memory.
@@ -114,13 +146,16 @@ impl MappedFile {
         if metadata.len() < len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let len = usize::try_from(len)
-            .map_err(|_| io::Error::other("the file is larger than the address space; use TableIo::Pread"))?;
+        #[cfg(target_os = "linux")]
+        let _addresses = Addresses::take(len)?;
+        let len = usize::try_from(len).map_err(|_| io::ErrorKind::OutOfMemory)?;
         // An empty file cannot be mapped, and reading nothing needs no map.
         // SAFETY: nobody changes or shortens the file, see the head of this file.
         let map = (len > 0).then(|| unsafe { memmap2::MmapOptions::new().len(len).map(file) });
         let map = map.transpose()?.map(Arc::new);
         Ok(MappedFile {
+            #[cfg(target_os = "linux")]
+            _addresses,
             bytes: map.clone().map(Slice::from_owner).unwrap_or_default(),
             #[cfg(unix)]
             map,

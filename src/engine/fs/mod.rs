@@ -77,6 +77,14 @@ pub(crate) fn lacks_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// Turns a map that the address space has no room for into `None`.
+pub(crate) fn if_room<T>(mapped: io::Result<T>) -> io::Result<Option<T>> {
+    match mapped {
+        Err(error) if error.kind() == io::ErrorKind::OutOfMemory => Ok(None),
+        mapped => mapped.map(Some),
+    }
+}
+
 /// A buffer to read into. A block may be as long as a value, so a lack of memory is an error.
 fn zeros(len: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();

@@ -217,6 +217,16 @@ impl Memtable {
         (share * entries.min(self.tree.max_keys()) as f64) as u64
     }
 
+    /// About the share of its keys from `from` up to `to`. `None` is no bound. This takes longer than
+    /// [`entries_between`](Memtable::entries_between), and is accurate to a few hundredths of the memtable.
+    pub(crate) fn share_between(&self, from: Option<&[u8]>, to: Option<&[u8]>) -> f64 {
+        const SAMPLES: usize = 256;
+        let spread = self.tree.spread(SAMPLES);
+        let rank = |key: &[u8]| spread.partition_point(|&node| self.arena.key(node) < key);
+        let (first, end) = (from.map_or(0, rank), to.map_or(spread.len() + 1, rank));
+        end.saturating_sub(first) as f64 / (spread.len() + 1) as f64
+    }
+
     /// Ascending keys that divide a sealed memtable into at most `parts` parts, with similar numbers of keys.
     pub(crate) fn borders(&self, parts: usize) -> Vec<&[u8]> {
         /// Blocks differ in size by half, but their sums do not.

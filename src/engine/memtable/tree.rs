@@ -268,7 +268,7 @@ impl EntryTree {
     }
 
     /// Ascending entries at about even distances: at least `count`, or one for each leaf but the first.
-    /// Nobody may insert meanwhile.
+    /// Beside an insert, one may be missing or out of place.
     pub(super) fn spread(&self, count: usize) -> Vec<Node> {
         let root = self.root.load(Ordering::Acquire);
         let (mut level, mut slots) = (root >> 32, vec![root]);

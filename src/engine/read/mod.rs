@@ -25,6 +25,7 @@ mod options;
 mod point;
 mod position;
 mod range;
+mod range_estimate;
 mod read_state;
 mod saved_value;
 mod scan;
@@ -51,6 +52,7 @@ pub(crate) use newer_writes::{Reach, Search};
 pub(crate) use operand_chain::apply;
 pub(crate) use point::ReadPoint;
 pub(crate) use position::Position;
+pub use range_estimate::Estimate;
 pub(crate) use read_state::{ReadContext, ReadState, Views};
 pub(crate) use snapshot_list::{Shown, SnapshotGuard, SnapshotList};
 #[cfg(test)]

@@ -1,11 +1,9 @@
 //! [`ReadState`]: the memtables and tables that one read of a keyspace uses, from newest to oldest.
 
-use super::bounds::Bounds;
 use super::chain_cache::MergedValues;
 use super::point::ReadPoint;
 use super::toll::{SAMPLED, SAMPLED_DELETES, Toll, is_flush_paid};
 use super::ttl_buckets::TtlBuckets;
-use crate::error::Result;
 use crate::fork::Origin;
 use crate::fs::Env;
 use crate::manifest::{SortedRun, Version};
@@ -274,40 +272,5 @@ impl ReadState {
     /// All memtables, newest first.
     pub(crate) fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
         std::iter::once(&self.mem).chain(&self.sealed)
-    }
-
-    /// Estimates how many bytes the entries within `bounds` take in tables. For the whole keyspace, it adds
-    /// the memtables.
-    ///
-    /// # Errors
-    /// Those of [`TableSlot::table`].
-    pub(crate) fn approximate_size(&self, bounds: &Bounds) -> Result<u64> {
-        if bounds.is_empty() {
-            return Ok(0);
-        }
-        let (lower, upper) = (bounds.lower(), bounds.upper());
-        let mut total = 0;
-        for view in &*self.runs {
-            let from = lower.map_or(0, |l| view.first_not_before(l));
-            for slot in view.slots()[from..].iter().take_while(|s| s.meta().overlaps(lower, upper)) {
-                let meta = slot.meta();
-                let starts_inside = lower.is_none_or(|l| l <= meta.smallest.as_slice());
-                let ends_inside = upper.is_none_or(|u| meta.ends_before(u));
-                if starts_inside && ends_inside {
-                    total += meta.size_with_values();
-                    continue;
-                }
-                let table = slot.table()?;
-                let from = if starts_inside { 0 } else { lower.map_or(0, |l| table.estimated_offset(l)) };
-                let to = if ends_inside { meta.size } else { upper.map_or(0, |u| table.estimated_offset(u)) };
-                let (part, per_byte) =
-                    (to.saturating_sub(from), meta.pointers.bytes() as f64 / meta.size as f64);
-                total += part + (part as f64 * per_byte) as u64;
-            }
-        }
-        if lower.is_none() && upper.is_none() {
-            total += self.memtables().map(|m| m.bytes_used() as u64).sum::<u64>();
-        }
-        Ok(total)
     }
 }

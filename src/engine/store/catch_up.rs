@@ -76,7 +76,7 @@ fn follow_manifest(core: &Core, reader: &Reader, earlier: Option<Recovered>) -> 
     };
     let state = set.state();
     let earlier = earlier.filter(|_| versions.with_state(|before| keeps_records(before, &state)));
-    let mut recovered = earlier.unwrap_or_else(|| Recovered::new(settings));
+    let mut recovered = earlier.unwrap_or_else(|| Recovered::new(&core.store.dir, settings));
     recovered.take_keyspaces(&core.store.dir, settings, &core.formats, &set, &core.caches.stock)?;
     let retention = replay(core, &mut recovered, &set)?;
     check_names(core, &state)?;

@@ -32,8 +32,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 use std::time::Duration;
 
-/// The block cache makes room for keyspaces in steps of 1/`CACHE_STEPS` of the budget.
-const CACHE_STEPS: u64 = 32;
+/// The block cache makes room for keyspaces and transactions in steps of 1/`CACHE_STEPS` of the budget.
+const CACHE_STEPS: usize = 32;
 
 /// An open store. Shared by every handle and by the background threads.
 pub(crate) struct Core {
@@ -88,6 +88,8 @@ pub(crate) struct Caches {
     pub(crate) block_bytes: Mutex<u64>,
     /// What the block cache leaves to the program.
     pub(crate) lent_bytes: AtomicUsize,
+    /// What it leaves to the writes of open transactions.
+    pub(crate) transaction_bytes: AtomicUsize,
 }
 
 /// Locks for work that concerns the whole store.
@@ -178,17 +180,23 @@ impl Core {
         self.reader.as_ref().map(|reader| std_lock(&reader.replayed))
     }
 
-    /// Shrinks the block cache by the memory of sealed memtables or a spare arena, by that of the keyspaces,
-    /// and by what is lent. Grows it again only if `is_idle`, because a cache that shrinks and grows with
-    /// every flush would lose its history of evicted blocks.
+    /// One of the [`CACHE_STEPS`], in bytes. It is less than half of the largest batch.
+    #[inline]
+    pub(crate) fn memory_step(&self) -> usize {
+        (self.settings.memory_budget / CACHE_STEPS).min(self.committer.limits.batch_bytes / 4)
+    }
+
+    /// Shrinks the block cache by the memory of sealed memtables or a spare arena, by that of keyspaces and
+    /// transactions, and by what is lent. Grows it again only if `is_idle`, because a cache that shrinks and
+    /// grows with every flush would lose its history of evicted blocks.
     pub(crate) fn share_memory(&self, is_idle: bool) {
         // A shared cache keeps its size.
         if self.settings.cache.is_some() {
             return;
         }
-        let step = self.settings.memory_budget as u64 / CACHE_STEPS;
-        let others =
-            self.keyspace_bytes() / step * step + self.caches.lent_bytes.load(Ordering::Relaxed) as u64;
+        let (step, Caches { lent_bytes, transaction_bytes, .. }) = (self.memory_step() as u64, &self.caches);
+        let others = self.keyspace_bytes() / step * step
+            + (lent_bytes.load(Ordering::Relaxed) + transaction_bytes.load(Ordering::Relaxed)) as u64;
         let mut share = std_lock(&self.caches.block_bytes);
         let sealed = self.committer.backpressure.sealed_bytes().max(self.committer.spare.bytes());
         let bytes = cache_bytes(self.settings.memory_budget, sealed).saturating_sub(others);

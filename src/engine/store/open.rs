@@ -23,7 +23,7 @@ use crate::batch::DEFAULT_KEYSPACE;
 use crate::context::{Health, StoreContext};
 use crate::encryption::Keys;
 use crate::error::{Error, Result};
-use crate::event::Events;
+use crate::event::{Events, span};
 use crate::fs::filename::{FileName, LOST_AND_FOUND};
 use crate::fs::{DirLock, Env, LockMode, foreign};
 use crate::image::Image;
@@ -54,6 +54,7 @@ const TRY_LOCK_EVERY: Duration = Duration::from_millis(5);
 /// Opens the store in `dir`. Returns it with the number of log segments that were replayed. See
 /// [`crate::Builder::open`].
 pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> {
+    span!("open", dir);
     settings.check()?;
     if settings.is_reader {
         prepare_dir(&settings, dir)?;
@@ -208,7 +209,7 @@ fn assemble(
     let env = settings.env.as_ref();
     let (id, metrics) = (NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed), Arc::new(Metrics::default()));
     let caches = caches(&settings, dir, &set.keys, id, &registry, &metrics);
-    let mut recovered = Recovered::new(&settings);
+    let mut recovered = Recovered::new(dir, &settings);
     recovered.take_keyspaces(dir, &settings, &registry, &set, &caches.stock)?;
     if let Some(loaded) = &loaded {
         recovered.note_lost_tables(loaded);
@@ -276,7 +277,7 @@ fn context(
 ) -> Arc<StoreContext> {
     let health =
         if settings.read_only { Health::read_only("it was opened read-only") } else { Health::writable() };
-    let (env, events) = (settings.env.clone(), Events::new(settings.listeners.clone()));
+    let (env, events) = (settings.env.clone(), Events::new(dir, settings.listeners.clone()));
     Arc::new(StoreContext {
         env,
         dir: dir.to_owned(),
@@ -332,6 +333,7 @@ fn caches(
         blocks,
         block_bytes: Mutex::new(bytes),
         lent_bytes: Default::default(),
+        transaction_bytes: Default::default(),
     }
 }
 

@@ -117,7 +117,7 @@ struct RecoveredKeyspace {
 
 impl Recovered {
     /// No keyspaces, and nothing replayed.
-    pub(super) fn new(settings: &Settings) -> Recovered {
+    pub(super) fn new(dir: &Path, settings: &Settings) -> Recovered {
         Recovered {
             keyspaces: FlatMap::new(),
             next_keyspace: 0,
@@ -131,7 +131,7 @@ impl Recovered {
                 bytes: settings.memory_budget,
                 is_strict: settings.strict_budget,
                 is_exceeded: false,
-                events: Events::new(settings.listeners.clone()),
+                events: Events::new(dir, settings.listeners.clone()),
             }),
         }
     }

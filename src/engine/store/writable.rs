@@ -118,9 +118,9 @@ impl Found<'_> {
         let segment = Segment::create_with(env, dir, number, previous, settings.log_io(), features, keys)?;
         // The epoch comes before the edit, so that a reader in another process has it if it has the segment.
         self.begin_epoch(retention, number)?;
-        // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store
-        // that was never flushed could disappear unnoticed. Older segments only have entries that are in tables,
-        // and may be removed.
+        // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a
+        // store that was never flushed could disappear unnoticed. Older segments only have entries that are
+        // in tables, and may be removed.
         let oldest = recovered.first_segment().unwrap_or(number);
         let edit =
             VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };

@@ -4,7 +4,7 @@ use super::read_mode::{MappedTable, ReadMode};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
-use crate::fs::{Env, HeldFile, Hold, LazyFile, Opened, Permit};
+use crate::fs::{Env, HeldFile, Hold, LazyFile, Opened, Permit, if_room};
 use crate::manifest::FileMeta;
 use crate::options::TableIo;
 use crate::sync::std_lock;
@@ -118,12 +118,12 @@ impl TableFile {
         let len = self.len().map_err(|e| self.fail(e))?;
         self.check_len(len)?;
         let this = self.clone();
-        if !(is_resident && self.may_be_mapped()) {
+        let map = if is_resident && self.may_be_mapped() { if_room(self.map()) } else { Ok(None) };
+        let Some(map) = map.map_err(|e| self.fail(e))? else {
             let file = LazyFile::new(&self.dir.env, len, move || this.open());
             file.keep(self.open().map_err(|e| self.fail(e))?);
             return Ok(Arc::new(file));
-        }
-        let map = self.map().map_err(|e| self.fail(e))?;
+        };
         let spare = map.clone();
         let open =
             move || Ok(this.open().ok().filter(|file| file.len() == len).unwrap_or_else(|| spare.clone()));

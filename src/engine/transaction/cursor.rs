@@ -29,7 +29,7 @@ pub struct InTransaction<'a> {
 impl<'a> InTransaction<'a> {
     pub(crate) fn cursor(transaction: &'a Transaction, keyspace: &Keyspace) -> Result<TransactionCursor<'a>> {
         transaction.check(keyspace)?;
-        let own = transaction.state().writes.view();
+        let own = transaction.own_view();
         Ok(Cursor(InTransaction {
             transaction,
             keyspace: keyspace.clone(),

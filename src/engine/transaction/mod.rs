@@ -5,11 +5,13 @@
 //! | this file | the handle: its snapshot, locks and savepoints, and the commit |
 //! | [`reads`], [`range`], [`cursor`], [`writes`] | its methods for keys |
 //! | [`own_writes`], [`own_range_deletes`] | its batch, and the indexes by which it reads that batch |
+//! | [`memory`] | how much of the budget those may take |
 //! | [`retry`] | the form that takes a closure and runs it again after a conflict |
 //!
 //! `write::conflicts` checks the reads, and [`KeyLocks`](crate::conflicts::KeyLocks) has the locks.
 
 mod cursor;
+mod memory;
 mod options;
 mod own_range_deletes;
 mod own_writes;
@@ -97,6 +99,8 @@ struct TransactionState {
     /// What the commit checks.
     reads: ReadSet,
     writes: OwnWrites,
+    /// How much of their memory counts in the budget.
+    charged: usize,
     /// The position in the batch of the first write to a logged keyspace.
     first_logged: Option<BatchPosition>,
     savepoints: Vec<BatchPosition>,
@@ -349,6 +353,9 @@ impl Transaction {
     fn settle(&mut self) -> Result<()> {
         let (core, state) = (self.default.core(), exclusive(&mut self.state));
         core.store.health.origin.check()?;
+        if state.charged > 0 {
+            memory::charge(core, &mut state.charged, 0);
+        }
         core.committer.locks.release(&mut state.locks);
         let awaited = state.read_early();
         state.view.snapshot = None;

@@ -28,6 +28,9 @@ use std::ops::Bound::Unbounded;
 /// outnumber the keys that it has passed by more than this.
 const LATER_OPS: u32 = 16;
 
+/// What an operation takes in the index, beside its key.
+const INDEX_BYTES: usize = 160;
+
 /// The transaction's operations that one range shows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OwnView {
@@ -48,6 +51,8 @@ pub(super) struct OwnWrites {
     indexed: BatchPosition,
     /// The positions of the operations on each key, ascending.
     by_key: BTreeMap<KeyspaceId, BTreeMap<Slice, Vec<BatchPosition>>>,
+    /// The bytes of the keys that `by_key` has had.
+    key_bytes: usize,
     range_deletes: OwnRangeDeletes,
     /// Stretches without a value, each with the number of the first view for which that holds. They count as
     /// read, so only the transaction's own writes and rollbacks can fill them.
@@ -68,12 +73,20 @@ impl OwnWrites {
         self.index_with(true)
     }
 
+    /// About the memory of the batch and its index. With `is_read`, that is the index of all operations.
+    #[inline]
+    pub(super) fn memory(&self, is_read: bool) -> usize {
+        let indexed = if is_read { self.batch.end() } else { self.indexed };
+        let count = indexed.count.saturating_sub(self.batch.start().count) as usize;
+        self.batch.byte_len() + count * INDEX_BYTES + self.key_bytes
+    }
+
     /// Moves the operations of the batch out of memory. After an error, nothing has changed.
     pub(super) fn spill(&mut self, core: &Core) -> Result<()> {
         self.spilled.add(core, &self.batch)?;
         self.index_with(false);
         self.batch.forget();
-        (self.by_key, self.merged) = Default::default();
+        (self.by_key, self.key_bytes, self.merged) = Default::default();
         Ok(())
     }
 
@@ -85,7 +98,9 @@ impl OwnWrites {
                 Some(_) => self.range_deletes.push(&op, at),
                 None if !has_keys => {}
                 None => {
-                    self.by_key.entry(op.keyspace).or_default().entry(op.key.into()).or_default().push(at)
+                    let positions = self.by_key.entry(op.keyspace).or_default().entry(op.key.into());
+                    positions.or_insert_with(|| Vec::with_capacity(1)).push(at);
+                    self.key_bytes += op.key.len();
                 }
             }
             if let Some(empty) = self.empty.get_mut(&op.keyspace)

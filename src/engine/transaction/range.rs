@@ -66,7 +66,7 @@ impl<'a> TransactionRange<'a> {
         keyspace: &Keyspace,
         bounds: Bounds,
     ) -> TransactionRange<'a> {
-        let own = transaction.state().writes.view();
+        let own = transaction.own_view();
         TransactionRange::showing(transaction, keyspace, bounds, own)
     }
 

@@ -3,7 +3,7 @@
 use super::Transaction;
 use crate::api::Keyspace;
 use crate::batch::WriteBatch;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::expiry::Expiry;
 use crate::read::KeyRange;
 
@@ -102,23 +102,14 @@ impl Transaction {
         add: impl FnOnce(&mut WriteBatch) -> &mut WriteBatch,
     ) -> Result<()> {
         self.check(keyspace)?;
-        let (core, state) = (keyspace.core(), &mut *self.state());
+        let state = &mut *self.state();
         if !self.is_serializable() {
             self.begin_reading(state);
         }
-        let (before, writes) = (state.writes.batch.end(), &mut state.writes);
-        writes.batch.try_add(add)?;
-        let (len, max) = (writes.batch.byte_len(), core.committer.limits.batch_bytes);
-        // Once it is too large for one batch, there is no reason to hold that much.
-        if len > (if writes.spilled.is_empty() { max } else { max / 2 }) && writes.batch.len() > 1 {
-            let spilled = if keyspace.handle.has_limit() {
-                Err(Error::BatchTooLarge { len, max })
-            } else {
-                writes.spill(core)
-            };
-            spilled.inspect_err(|_| writes.truncate(before))?;
-        }
-        if keyspace.state.options.log && writes.batch.end() > before {
+        let before = state.writes.batch.end();
+        state.writes.batch.try_add(add)?;
+        self.keep_budget(state, false).inspect_err(|_| state.writes.truncate(before))?;
+        if keyspace.state.options.log && state.writes.batch.end() > before {
             state.first_logged.get_or_insert(before);
         }
         Ok(())

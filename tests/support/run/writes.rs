@@ -7,8 +7,8 @@ use crate::held::Moment;
 use crate::history::{Entry, Path};
 use crate::op::{How, Load, Route, Waits};
 use crate::settings::{Hook, Workers};
-use crate::tally::count;
-use esker::{Durability, Error, MAX_KEY_LEN, Writable, WriteBatch, WriteOptions};
+use crate::tally::{call, count};
+use esker::{Db, Durability, Error, MAX_KEY_LEN, Writable, WriteBatch, WriteOptions};
 use std::time::Duration;
 
 /// A table may repeat a key this often: in its index, its properties and its range deletes.
@@ -97,13 +97,19 @@ impl World {
         waits: Waits,
     ) -> Check<Option<Option<esker::Commit>>> {
         let needs_log = waits.no_stall || matches!(how.route, Route::Submit(_));
-        match self.send(self.db()?, writes, how, waits) {
+        let (db, before) = (self.db()?, self.db()?.seqno());
+        match call!(Db::numbered(db, || self.send(db, writes, how, waits))) {
+            Ok((sent, seqno)) => {
+                let is_newest = seqno.unwrap_or(before) == db.seqno();
+                ensure!(is_newest, "a commit has the number {seqno:?}, and the store {}", db.seqno());
+                return Ok(Some(sent));
+            }
             Err(Error::Busy { .. }) if waits.no_stall => count("writes refused as busy", 1),
             Err(Error::BatchTooLarge { len, max })
                 if len > max && max == self.store.memory / 2 && needs_log => {}
             Err(Error::Invalid { option: "delete_range", what })
                 if what.contains("greatest possible key") => {}
-            result => return ok("write", result).map(Some),
+            Err(error) => return ok("write", Err(error)),
         }
         Ok(None)
     }

@@ -121,7 +121,7 @@ impl Store {
             dir: "".into(),
             versions: ground.set.clone(),
             metrics: ground.tables.metrics().clone(),
-            events: Events::new(Vec::new()),
+            events: Events::new(Path::new(""), Vec::new()),
             health: Arc::new(Health::writable()),
         };
         let committer = Arc::new(Committer::new(
