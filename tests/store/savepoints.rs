@@ -80,3 +80,34 @@ fn a_range_outlives_the_rollbacks_of_later_writes_and_fails_after_that_of_an_ear
     (0..60).for_each(|seed| run(seed, 4));
     (0..4).for_each(|seed| run(seed, MIN_MEMORY_BUDGET / 16));
 }
+
+/// The pairs fit into one batch, but their index does not fit into the budget.
+#[test]
+fn a_transaction_whose_index_has_left_memory_rolls_back_and_commits_through_the_log() {
+    const PAIRS: u32 = 30_000;
+    let dir = tempfile::tempdir().unwrap();
+    let db = esker::Db::builder().memory_budget(4 << 20).open(dir.path()).unwrap();
+    let tx = db.begin();
+    let put_all = |value: &str| {
+        for n in 0..PAIRS {
+            tx.put(n.to_be_bytes(), value).unwrap();
+            if n % 100 == 0 {
+                assert_eq!(tx.get((n / 2).to_be_bytes()).unwrap().unwrap(), value);
+            }
+        }
+    };
+    put_all("old");
+    tx.set_savepoint();
+    tx.delete_range([0, 0, 0, 5]..[0, 0, 0, 9]).unwrap();
+    put_all("new");
+    tx.rollback_to_savepoint().unwrap();
+    tx.put(7u32.to_be_bytes(), "last").unwrap();
+    assert!(db.stats().transaction_bytes < 2 << 20);
+    assert_eq!(tx.range(..).filter(|pair| pair.as_ref().unwrap().1 == "old").count() as u32, PAIRS - 1);
+
+    let mut feed = db.changes(1).unwrap();
+    tx.commit().unwrap();
+    assert!(feed.next_timeout(std::time::Duration::ZERO).unwrap().is_some());
+    assert_eq!(db.get(7u32.to_be_bytes()).unwrap().unwrap(), "last");
+    assert_eq!(db.range(..).filter(|pair| pair.as_ref().unwrap().1 == "old").count() as u32, PAIRS - 1);
+}

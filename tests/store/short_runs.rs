@@ -119,3 +119,20 @@ fn a_copy_made_of_hard_links_does_not_get_the_later_writes() {
     Db::open(dir.path()).and_then(|db| write(&db, 1)).unwrap();
     assert_eq!([&dir, &copy].map(|dir| Db::open(dir.path()).unwrap().len().unwrap()), [6, 3]);
 }
+
+#[cfg(unix)]
+#[test]
+fn a_copy_made_of_symbolic_links_does_not_write_to_the_original() {
+    let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    write(&Db::open(dir.path()).unwrap(), 0).unwrap();
+    for file in std::fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
+        let (from, to) = (file.path(), copy.path().join(file.file_name()));
+        if from.extension().is_some_and(|extension| extension == "wal") {
+            std::os::unix::fs::symlink(from, to).unwrap();
+        } else {
+            std::fs::copy(from, to).unwrap();
+        }
+    }
+    write(&Db::open(copy.path()).unwrap(), 1).unwrap();
+    assert_eq!([&dir, &copy].map(|dir| Db::open(dir.path()).unwrap().len().unwrap()), [3, 6]);
+}

@@ -303,6 +303,7 @@ fn has_space(core: &Core) -> bool {
 fn close_log(core: &Core) -> Result<()> {
     // The sync comes first, because a failure of the next two steps makes the store read-only. That costs
     // only the time of a replay.
+    let was_synced = core.committer.is_log_synced();
     core.sync_log()?;
     if let Some(keyspaces) = worth_a_flush(core) {
         let _ = background::flush_keyspaces(core, &keyspaces);
@@ -312,7 +313,7 @@ fn close_log(core: &Core) -> Result<()> {
         let _ = background::release_log(core);
     }
     let is_writable = core.store.health.check_writable().is_ok();
-    let closed_wal = is_writable.then(|| core.committer.close_log()).transpose()?;
+    let closed_wal = is_writable.then(|| core.committer.close_log(was_synced)).transpose()?;
     let (edit, versions) = (VersionEdit { closed_wal, ..ttl::all_ages(core) }, &core.store.versions);
     if edit.keyspaces.is_empty() && is_writable && closed_wal == versions.with_state(|state| state.closed_wal)
     {

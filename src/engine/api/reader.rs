@@ -54,7 +54,7 @@ impl Db {
     ///
     /// Rarely, it reads the whole log again, which is at most about as long as the writer's memory budget.
     /// That happens after an error, after a keyspace has got another name or other options, and with a new
-    /// MANIFEST. A writer begins one at each opening, and after 1 MiB or more of edits.
+    /// MANIFEST. A writer may begin one when it opens or closes, and does so after 1 MiB or more of edits.
     ///
     /// # Errors
     /// `Invalid` if the store was not opened as a reader, or if it was repaired since, or if another store

@@ -55,11 +55,15 @@ impl Spilled {
 
     /// Copies the operations that `batch` has in memory. After an error, nothing has changed.
     pub(crate) fn add(&mut self, core: &Core, batch: &WriteBatch) -> Result<()> {
-        let effect = batch.ops_from(batch.start()).fold(Effect::default(), Effect::with);
+        self.add_from(core, batch, batch.start())
+    }
+
+    /// Like [`add`](Spilled::add), for the operations from `start` on.
+    pub(crate) fn add_from(&mut self, core: &Core, batch: &WriteBatch, start: BatchPosition) -> Result<()> {
+        let effect = batch.ops_from(start).fold(Effect::default(), Effect::with);
         // The earlier spills are on the disk once already.
         background::make_room(core, batch.byte_len() as u64 + self.bytes() / 2, effect, false)?;
-        let (start, mut sorted) = (batch.start(), Vec::new());
-        let mut at = start;
+        let (mut at, mut sorted) = (start, Vec::new());
         while at < batch.end() {
             let added = self
                 .collect(core, batch, &mut at, &mut sorted)

@@ -91,7 +91,8 @@ pub struct Stats {
     /// Bytes in memtables that wait to be flushed.
     pub sealed_bytes: u64,
     /// About the memory of the keyspaces themselves: their state, the records of their tables, and what their
-    /// active memtables take beside the entries. The block cache leaves that much of the budget to them.
+    /// active memtables take beside the entries. The block cache leaves that much of the budget to them,
+    /// unless several stores share it.
     pub keyspace_bytes: u64,
     /// The memory of the writes of open transactions, with their indexes. Each is rounded down to a 32nd of
     /// the budget. The block cache leaves that much to them too.

@@ -162,9 +162,7 @@ impl Pool {
         if self.0.origin.is_inherited() {
             return 0;
         }
-        let of = |core: &Arc<Core>| {
-            core.committer.backpressure.active_bytes() + core.committer.backpressure.sealed_bytes()
-        };
+        let of = |core: &Arc<Core>| active_weight(core) + core.committer.backpressure.sealed_bytes();
         let cached = self.0.shared.memory.as_ref().map_or(0, |memory| memory.cache.blocks.bytes_used());
         self.0.members.all().iter().map(of).sum::<usize>() as u64 + cached
     }
@@ -182,8 +180,7 @@ impl Pool {
     pub(crate) fn join(&self, core: &Arc<Core>) {
         std_lock(&self.0.members.by_number).insert(core.committer.workers.store, Arc::downgrade(core));
         // Its recovered memtables may exceed the limit.
-        let backpressure = &core.committer.backpressure;
-        self.0.unchecked.fetch_add(backpressure.active_bytes() + backpressure.sealed_bytes(), Relaxed);
+        self.0.unchecked.fetch_add(active_weight(core) + core.committer.backpressure.sealed_bytes(), Relaxed);
     }
 
     /// Keeps the threads from a store that is closing, and waits for those that are at work on it.
@@ -224,6 +221,11 @@ impl Pool {
     }
 }
 
+/// The bytes in the active memtables of a store, with their overheads.
+fn active_weight(core: &Core) -> usize {
+    core.committer.backpressure.active_bytes() + core.committer.backpressure.overhead()
+}
+
 impl PoolState {
     /// Seals the largest memtables while the active ones exceed their limit. Returns whether the sealed ones
     /// are within theirs.
@@ -231,15 +233,14 @@ impl PoolState {
         // A store that cannot flush must not stop the others. Its own limits still hold.
         let mut stores = self.members.all();
         stores.retain(|core| core.store.health.check_writable().is_ok() && !core.store.disk.is_full());
-        let mut active: Vec<_> =
-            stores.iter().map(|core| (core.committer.backpressure.active_bytes(), core)).collect();
+        let mut active: Vec<_> = stores.iter().map(|core| (active_weight(core), core)).collect();
         sort_by_key(&mut active, |(bytes, _)| *bytes);
         let mut total: usize = active.iter().map(|(bytes, _)| bytes).sum();
         while let Some((bytes, largest)) = active.pop()
             && total >= self.limits.memtable_bytes
         {
             largest.committer.seal_largest_now();
-            total -= bytes.saturating_sub(largest.committer.backpressure.active_bytes());
+            total -= bytes.saturating_sub(active_weight(largest));
         }
         stores.iter().map(|core| core.committer.backpressure.sealed_bytes()).sum::<usize>()
             < self.limits.sealed_bytes

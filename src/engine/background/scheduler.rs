@@ -130,16 +130,22 @@ impl Scheduler<'_> {
         let has_spare_thread = self.caller == Caller::Program
             || (self.has_room
                 && self.core.committer.workers.load().spare(Lane::Deeper, self.expects_runs) > 0);
+        let pick_with = |has_spare_thread| {
+            with_pick_context(self.core, keyspace, |version, context| {
+                // A compaction for the sake of readers must not take their core.
+                let has_core = self.core.committer.workers.has_spare_core();
+                let credit = if has_core { context.credit } else { &|_: &_| 0 };
+                let context = PickContext { running, has_spare_thread, credit, ..context.clone() };
+                compaction::pick(version, &context)
+            })
+        };
         if !has_spare_thread && !keyspace.version().is_empty() {
-            self.core.keyspaces.agenda.mark(keyspace.id);
+            if pick_with(true).is_some() {
+                self.core.keyspaces.agenda.mark(keyspace.id);
+            }
             self.core.committer.workers.defer();
         }
-        let pick = with_pick_context(self.core, keyspace, |version, context| {
-            // A compaction for the sake of readers must not take their core.
-            let has_core = self.core.committer.workers.has_spare_core();
-            let credit = if has_core { context.credit } else { &|_: &_| 0 };
-            compaction::pick(version, &PickContext { running, has_spare_thread, credit, ..context.clone() })
-        });
+        let pick = pick_with(has_spare_thread);
         if pick.is_none() && self.may_rewrite && has_spare_thread && running.is_empty() {
             return outdated::pick(self.core, keyspace);
         }

@@ -37,6 +37,16 @@ struct State {
 }
 
 impl Agenda {
+    /// Marks the keyspaces of an opening that have several runs. The rounds begin at a keyspace that depends
+    /// on the time, so that short runs of a program do not always visit the same ones.
+    pub(super) fn begin(&self, all: &ById, now_millis: u64) {
+        let has_runs = |keyspace: &&Arc<KeyspaceState>| keyspace.version().runs().nth(1).is_some();
+        let marked = all.values().filter(has_runs).map(|keyspace| keyspace.id).collect();
+        let first = all.keys().nth((now_millis % all.len().max(1) as u64) as usize).copied().unwrap_or(0);
+        let (for_compactions, for_flushes) = (Sweep::starting_at(first), Sweep::starting_at(first));
+        *std_lock(&self.0) = State { marked, last: first, for_compactions, for_flushes, ..State::default() };
+    }
+
     /// Takes note that a keyspace may need a compaction.
     pub(crate) fn mark(&self, id: KeyspaceId) {
         std_lock(&self.0).marked.insert(id);

@@ -31,6 +31,11 @@ impl Keyspaces {
         self.read().by_id.len()
     }
 
+    /// Sets up the agenda after an opening.
+    pub(crate) fn begin_agenda(&self, now_millis: u64) {
+        self.agenda.begin(&self.read().by_id, now_millis);
+    }
+
     /// Takes the next round of compactions from the agenda.
     pub(crate) fn for_compactions(&self, now: Duration) -> Vec<Arc<KeyspaceState>> {
         self.agenda.for_compactions(&self.read().by_id, now)

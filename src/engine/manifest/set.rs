@@ -566,7 +566,8 @@ impl VersionSet {
             return Err(Error::corruption(&FileName::Current.path(dir), 0, what));
         }
         let len = env.file_len(&loaded.path).map_err(|e| Error::io(&loaded.path, "look at", e))?;
-        if len < written {
+        // An opening goes on in this file. A copy may have an edit of its own.
+        if len < written || (len > written && dir == self.dir) {
             let what = format!("it has {len} bytes, but {written} were written");
             return Err(Error::corruption(&loaded.path, len, what));
         }

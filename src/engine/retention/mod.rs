@@ -139,6 +139,12 @@ impl Retention {
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => return Ok(()),
             listed => listed?,
         };
+        if numbers.is_empty() && !self.keeps_changes() {
+            // The last removals must be durable. Without the folder, later openings are spared this sync.
+            env.sync_dir(&kept).map_err(|error| Error::io(&kept, "sync", error))?;
+            let _ = env.remove_dir(&kept);
+            return Ok(());
+        }
         // After a repair, new segments may get the numbers of old ones. So this removal must not fail.
         for number in numbers {
             let path = FileName::Wal(number).path(&kept);

@@ -231,6 +231,7 @@ fn assemble(
     let committer = Arc::new(committer(&settings, id, store, segment, &keyspaces, recovered.last_seqno)?);
     committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
     recovered.hand_over(&committer, &keyspaces);
+    keyspaces.begin_agenda(settings.env.now_millis());
     let (lock, reader) = match access {
         Access::Locked { lock, .. } => (Some(lock), None),
         Access::Image(image) => (None, Some(Box::new(Reader::new(image, recovered)))),

@@ -173,15 +173,16 @@ impl UnlistedFile {
     pub(super) fn open(dir: &Arc<TableDir>, path: &Path, len: u64) -> io::Result<UnlistedFile> {
         let (env, quota, is_mapped) = (&dir.env, dir.env.table_quota(), dir.io == TableIo::Mmap);
         let permit = if is_mapped { quota.resident() } else { quota.held_descriptor(env.file_limit()) };
-        let bytes = match permit {
-            Some(_) if is_mapped => env.map(path, len)?,
-            Some(_) => env.open(path)?,
-            None => {
-                let name = TemporaryName { dir: dir.clone(), path: path.to_owned() };
-                Arc::new(LazyFile::new(env, len, move || name.open()))
-            }
+        let opened = match permit {
+            Some(_) if is_mapped => if_room(env.map(path, len))?,
+            Some(_) => Some(env.open(path)?),
+            None => None,
         };
-        Ok(UnlistedFile { bytes, permit })
+        if let Some(bytes) = opened {
+            return Ok(UnlistedFile { bytes, permit });
+        }
+        let name = TemporaryName { dir: dir.clone(), path: path.to_owned() };
+        Ok(UnlistedFile { bytes: Arc::new(LazyFile::new(env, len, move || name.open())), permit: None })
     }
 
     /// Whether the file is opened on demand. It then removes its name itself, when its bytes are dropped.

@@ -2,47 +2,64 @@
 //!
 //! The block cache makes room for them. Beyond a limit, they are [spilled](crate::api::Spilled).
 
+use super::own_writes::{OwnView, OwnWrites};
 use super::{Transaction, TransactionState};
 use crate::error::{Error, Result};
 use crate::store::Core;
 use std::sync::atomic::Ordering;
 
 impl Transaction {
-    /// Spills the writes if they take too much memory. With `is_read`, they are about to be indexed.
+    /// Spills the writes or their index if they take too much memory.
     ///
     /// # Errors
     /// Those of the spill. `BatchTooLarge` in a store with a size limit. Nothing has changed then.
     #[inline]
-    pub(super) fn keep_budget(&self, state: &mut TransactionState, is_read: bool) -> Result<()> {
-        let (core, bytes) = (self.default.core(), state.writes.memory(is_read));
-        if bytes < core.memory_step() && state.charged == 0 {
-            return Ok(());
+    pub(super) fn keep_budget(&self, state: &mut TransactionState) -> Result<()> {
+        if self.counts_in_budget(state, false) {
+            self.spill_if_large(&mut state.writes)?;
+            charge(self.default.core(), &mut state.charged, state.writes.memory(false));
         }
-        self.spill_if_large(state, is_read)?;
-        charge(core, &mut state.charged, state.writes.memory(is_read));
         Ok(())
     }
 
-    fn spill_if_large(&self, state: &mut TransactionState, is_read: bool) -> Result<()> {
+    /// Spills the index, if it would take too much memory with all writes.
+    #[inline]
+    pub(super) fn prepare_index(&self, state: &mut TransactionState) {
+        if !self.counts_in_budget(state, true) {
+            return;
+        }
         let (core, writes) = (self.default.core(), &mut state.writes);
+        let is_too_large = writes.index_bytes(true) > core.committer.limits.batch_bytes / 2;
+        if is_too_large && !writes.cannot_spill_index && !self.default.handle.has_limit() {
+            // A read does not fail for a full disk. The index stays in memory then.
+            writes.cannot_spill_index = writes.spill_index(core).is_err();
+        }
+        charge(core, &mut state.charged, writes.memory(true));
+    }
+
+    #[inline]
+    fn counts_in_budget(&self, state: &TransactionState, is_read: bool) -> bool {
+        state.charged > 0 || state.writes.memory(is_read) >= self.default.core().memory_step()
+    }
+
+    fn spill_if_large(&self, writes: &mut OwnWrites) -> Result<()> {
+        let core = self.default.core();
         let (len, max) = (writes.batch.byte_len(), core.committer.limits.batch_bytes);
-        if writes.batch.len() <= 1 {
-            return Ok(());
-        }
-        if self.default.handle.has_limit() {
-            return if len > max { Err(Error::BatchTooLarge { len, max }) } else { Ok(()) };
-        }
         // Once it is too large for one batch, there is no reason to hold that much.
-        let (most_len, most_memory) =
-            if writes.spilled.is_empty() { (max, max / 2 * 3) } else { (max / 2, max) };
-        if len > most_len || writes.memory(is_read) > most_memory { writes.spill(core) } else { Ok(()) }
+        let most = if writes.is_large() { max / 2 } else { max };
+        if len <= most || writes.batch.len() <= 1 {
+            Ok(())
+        } else if self.default.handle.has_limit() {
+            Err(Error::BatchTooLarge { len, max })
+        } else {
+            writes.spill(core)
+        }
     }
 
     /// Indexes the writes for a range or a cursor.
-    pub(super) fn own_view(&self) -> super::own_writes::OwnView {
+    pub(super) fn own_view(&self) -> OwnView {
         let state = &mut *self.state();
-        // Then they are indexed in memory, and the next write reports the error.
-        let _ = self.keep_budget(state, true);
+        self.prepare_index(state);
         state.writes.view()
     }
 }

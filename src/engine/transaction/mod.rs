@@ -433,7 +433,7 @@ impl Transaction {
         }
         let TransactionState { reads, writes, .. } = state;
         let checks_writes = self.options.isolation == Isolation::Snapshot;
-        let committed = if writes.spilled.is_empty() {
+        let committed = if !writes.is_large() {
             if checks_writes {
                 reads.add_writes(&core.keyspaces.read(), writes.batch.ops_from(writes.batch.start()));
             }

@@ -3,7 +3,8 @@
 //! Operations are indexed only when a read follows them. So a transaction that reads first and then writes
 //! costs no more than its batch.
 //!
-//! Operations that do not fit into memory are [spilled](Spilled). Their spills are their index.
+//! Operations that do not fit into memory are [spilled](Spilled). Their spills are their index. If only
+//! the index is too large, the operations stay in the batch too, and are committed from there.
 //!
 //! A range steps over the keys that the transaction has deleted. It notes such a stretch as *empty*, and
 //! later ranges jump over it. So taking the first entry of a queue again and again takes linear time.
@@ -28,8 +29,9 @@ use std::ops::Bound::Unbounded;
 /// outnumber the keys that it has passed by more than this.
 const LATER_OPS: u32 = 16;
 
-/// What an operation takes in the index, beside its key.
-const INDEX_BYTES: usize = 160;
+/// What a key takes in the index beside its bytes, and what each of its operations adds.
+const KEY_BYTES: usize = 144;
+const POSITION_BYTES: usize = size_of::<BatchPosition>();
 
 /// The transaction's operations that one range shows.
 #[derive(Clone, Copy, Debug)]
@@ -45,14 +47,17 @@ pub(super) struct OwnView {
 #[derive(Debug, Default)]
 pub(super) struct OwnWrites {
     pub(super) batch: WriteBatch,
-    /// The operations before the start of `batch`.
+    /// The operations before `spilled_to`, which is not before the start of `batch`.
     pub(super) spilled: Spilled,
+    spilled_to: BatchPosition,
+    /// Whether [`spill_index`](OwnWrites::spill_index) has failed for a read.
+    pub(super) cannot_spill_index: bool,
     /// The operations before this position are indexed.
     indexed: BatchPosition,
-    /// The positions of the operations on each key, ascending.
+    /// The positions of the operations on each key from `spilled_to` on, ascending.
     by_key: BTreeMap<KeyspaceId, BTreeMap<Slice, Vec<BatchPosition>>>,
-    /// The bytes of the keys that `by_key` has had.
-    key_bytes: usize,
+    /// About the memory of `by_key`.
+    by_key_bytes: usize,
     range_deletes: OwnRangeDeletes,
     /// Stretches without a value, each with the number of the first view for which that holds. They count as
     /// read, so only the transaction's own writes and rollbacks can fill them.
@@ -73,20 +78,36 @@ impl OwnWrites {
         self.index_with(true)
     }
 
-    /// About the memory of the batch and its index. With `is_read`, that is the index of all operations.
+    /// About the memory of the index. With `is_read`, that is the index of all operations.
+    #[inline]
+    pub(super) fn index_bytes(&self, is_read: bool) -> usize {
+        let unindexed = if is_read { self.batch.end().count - self.indexed.count } else { 0 };
+        self.by_key_bytes + unindexed as usize * (KEY_BYTES + POSITION_BYTES)
+    }
+
+    /// The same with the batch.
     #[inline]
     pub(super) fn memory(&self, is_read: bool) -> usize {
-        let indexed = if is_read { self.batch.end() } else { self.indexed };
-        let count = indexed.count.saturating_sub(self.batch.start().count) as usize;
-        self.batch.byte_len() + count * INDEX_BYTES + self.key_bytes
+        self.batch.byte_len() + self.index_bytes(is_read)
+    }
+
+    /// Whether some operations are only in spills.
+    pub(super) fn is_large(&self) -> bool {
+        self.batch.start().count > 0
     }
 
     /// Moves the operations of the batch out of memory. After an error, nothing has changed.
     pub(super) fn spill(&mut self, core: &Core) -> Result<()> {
-        self.spilled.add(core, &self.batch)?;
-        self.index_with(false);
+        self.spill_index(core)?;
         self.batch.forget();
-        (self.by_key, self.key_bytes, self.merged) = Default::default();
+        Ok(())
+    }
+
+    /// Copies the operations to spills, which replace their index. After an error, nothing has changed.
+    pub(super) fn spill_index(&mut self, core: &Core) -> Result<()> {
+        self.spilled.add_from(core, &self.batch, self.spilled_to)?;
+        self.spilled_to = self.index_with(false);
+        (self.by_key, self.by_key_bytes, self.merged) = Default::default();
         Ok(())
     }
 
@@ -99,8 +120,12 @@ impl OwnWrites {
                 None if !has_keys => {}
                 None => {
                     let positions = self.by_key.entry(op.keyspace).or_default().entry(op.key.into());
-                    positions.or_insert_with(|| Vec::with_capacity(1)).push(at);
-                    self.key_bytes += op.key.len();
+                    let positions = positions.or_insert_with(|| {
+                        self.by_key_bytes += KEY_BYTES + op.key.len();
+                        Vec::with_capacity(1)
+                    });
+                    positions.push(at);
+                    self.by_key_bytes += POSITION_BYTES;
                 }
             }
             if let Some(empty) = self.empty.get_mut(&op.keyspace)
@@ -140,9 +165,12 @@ impl OwnWrites {
         if end < self.batch.start() {
             self.truncate(self.batch.start());
             self.spilled.range_deletes_from(end).iter().for_each(|op| self.range_deletes.pop(op));
-            self.spilled.truncate(end);
             self.empty.clear();
             self.indexed = end;
+        }
+        if end < self.spilled_to {
+            self.spilled.truncate(end);
+            self.spilled_to = end;
         }
         let undone: Vec<Op<'_>> =
             self.batch.ops_from(end).take(self.indexed.count.saturating_sub(end.count) as usize).collect();
@@ -153,7 +181,9 @@ impl OwnWrites {
                 && let Some(positions) = keys.get_mut(op.key)
             {
                 positions.pop();
+                self.by_key_bytes -= POSITION_BYTES;
                 if positions.is_empty() {
+                    self.by_key_bytes -= KEY_BYTES + op.key.len();
                     keys.remove(op.key);
                 }
             }

@@ -107,7 +107,7 @@ impl Transaction {
         self.check(keyspace)?;
         let state = &mut *self.state();
         self.begin_reading(state);
-        self.keep_budget(state, true)?;
+        self.prepare_index(state);
         let TransactionState { view, reads, writes, .. } = state;
         let instant = reads.instant;
         let mut stored = || {

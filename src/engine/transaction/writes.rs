@@ -108,7 +108,7 @@ impl Transaction {
         }
         let before = state.writes.batch.end();
         state.writes.batch.try_add(add)?;
-        self.keep_budget(state, false).inspect_err(|_| state.writes.truncate(before))?;
+        self.keep_budget(state).inspect_err(|_| state.writes.truncate(before))?;
         if keyspace.state.options.log && state.writes.batch.end() > before {
             state.first_logged.get_or_insert(before);
         }

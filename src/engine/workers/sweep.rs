@@ -17,6 +17,10 @@ pub(crate) struct Sweep<K> {
 pub(crate) const FEW: usize = 16;
 
 impl<K: Ord + Copy> Sweep<K> {
+    pub(crate) fn starting_at(next: K) -> Sweep<K> {
+        Sweep { next, at: None }
+    }
+
     /// The members for a round at the time `now`. One more becomes due with each `period`.
     pub(crate) fn advance<'a, V>(
         &mut self,

@@ -169,7 +169,10 @@ impl Backpressure {
                 let bytes = ops.byte_len() + ops.count() as usize * ENTRY_BYTES;
                 self.delay(Some(keyspace), cost(nanos_per_byte, bytes), Duration::MAX, why, step)
             }
-            Pace::Stop { why } if no_stall => Err(Error::Busy { what: why.words() }),
+            Pace::Stop { why } if no_stall => {
+                self.call_for_help(Some(keyspace));
+                Err(Error::Busy { what: why.words() })
+            }
             Pace::Stop { why } => match self.wait_for_room(keyspace, why.words(), step) {
                 Err(error) if error.is_out_of_space() && only_deletes(ops) => Ok(()),
                 waited => waited,

@@ -12,11 +12,12 @@
 
 use super::commit_state::CommitState;
 use super::committer::Committer;
-use super::log::LogWriter;
+use super::log::{Awaited, LogWriter};
 use crate::context::StoreContext;
 use crate::error::Result;
 use crate::event::Event;
 use crate::manifest::{ClosedWal, VersionEdit};
+use crate::options::Durability;
 use crate::record::segment_features;
 use crate::sync::{Ordering, std_lock};
 use crate::wal::Segment;
@@ -268,12 +269,23 @@ impl Committer {
         std_lock(&self.log.closed).values().sum::<u64>() + last
     }
 
+    /// Whether all of the log is durable.
+    pub(crate) fn is_log_synced(&self) -> bool {
+        self.has_reached(Awaited { lsn: self.log_end().0, durability: Durability::Synced })
+    }
+
     /// Writes and syncs the whole log, and returns its end. If a segment is prepared, the log ends there,
     /// because the MANIFEST already names that segment.
-    pub(crate) fn close_log(&self) -> Result<ClosedWal> {
+    ///
+    /// Unless the log `was_synced` before the close, it gets a closing record. Otherwise only the MANIFEST
+    /// would tell damage to all the last writes from a torn tail.
+    pub(crate) fn close_log(&self, was_synced: bool) -> Result<ClosedWal> {
         self.rotate_if(|state| state.log.next.is_some())?;
         self.sync_under_locks(self.log_end().0)?;
-        // A sync of several segments appends an empty record.
+        if !was_synced {
+            self.state.lock().log.append_payload(&[]);
+        }
+        // A sync of several segments appends an empty record too.
         self.sync_under_locks(self.log_end().0)?;
         self.trim_closed_segments();
         if let Some(writer) = &self.log.writer {

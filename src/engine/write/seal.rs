@@ -77,10 +77,20 @@ impl Committer {
     /// Many small memtables are mostly overhead, so that has a limit of its own.
     #[cold]
     pub(super) fn make_room_for(&self, state: &mut CommitState, demand: &mut Demand) -> Result<()> {
+        self.limit_overhead(state);
+        let made =
+            state.lacking_room(demand).into_iter().try_for_each(|(id, room)| self.make_room(state, id, room));
         if state.unflushed.overhead >= self.limits.overhead_bytes {
+            // This write needs them all, and may be the last.
+            self.workers.wake();
+        }
+        made
+    }
+
+    fn limit_overhead(&self, state: &mut CommitState) {
+        while state.unflushed.overhead > 0 && state.unflushed.overhead >= self.limits.overhead_bytes {
             self.seal_largest(state);
         }
-        state.lacking_room(demand).into_iter().try_for_each(|(id, room)| self.make_room(state, id, room))
     }
 
     /// Replaces a keyspace's active memtable by one with space for a write of `room` bytes.
@@ -150,7 +160,7 @@ impl Committer {
     }
 
     /// Seals every memtable whose unflushed entries keep too much of the log on disk. This happens in
-    /// keyspaces with few writes.
+    /// keyspaces with few writes. Also keeps the limit of the overheads.
     pub(crate) fn seal_idle(&self) {
         // Not the buffer's segment: one that it has closed is counted only once the writer has left it.
         let (current, mut kept) = (self.current_segment(), 0);
@@ -163,6 +173,7 @@ impl Committer {
         for id in Vec::from_iter(state.unflushed.logged_before(allowed.unwrap_or(current))) {
             self.seal_locked(&mut state, id, None);
         }
+        self.limit_overhead(&mut state);
     }
 
     /// Up to `most` keyspaces with sealed memtables, in the order of their seals. Otherwise a busy keyspace

@@ -3,7 +3,7 @@
 use super::{Pair, Subject};
 use crate::peer::Result;
 use esker::memory::Pool;
-use redb::{Database, Durability, ReadableDatabase as _, TableDefinition};
+use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use std::path::Path;
 
 struct Redb {

@@ -152,7 +152,7 @@ impl Env for DirHandleEnv {
     }
 
     fn reopen(&self, path: &Path, len: u64, is_mapped: bool) -> io::Result<Box<dyn WritableFile>> {
-        Ok(super::reopened(self.open_file(path, OFlags::RDWR)?, len, is_mapped))
+        Ok(super::reopened(self.open_file(path, OFlags::RDWR | OFlags::NOFOLLOW)?, len, is_mapped))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {

@@ -22,7 +22,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LocalEnv;
 
-/// See [`Env::reopen`].
+/// See [`Env::reopen`]. Only on Unix can a store tell that it shares no file with another directory.
+#[cfg(unix)]
 fn reopened(file: File, len: u64, is_mapped: bool) -> Box<dyn WritableFile> {
     match is_mapped {
         #[cfg(target_os = "linux")]
@@ -62,8 +63,11 @@ impl Env for LocalEnv {
         Ok(Box::new(MappedLog::new(file, 0)))
     }
 
+    #[cfg(unix)]
     fn reopen(&self, path: &Path, len: u64, is_mapped: bool) -> io::Result<Box<dyn WritableFile>> {
-        Ok(reopened(OpenOptions::new().read(true).write(true).open(path)?, len, is_mapped))
+        use std::os::unix::fs::OpenOptionsExt;
+        let file = OpenOptions::new().read(true).write(true).custom_flags(libc::O_NOFOLLOW).open(path)?;
+        Ok(reopened(file, len, is_mapped))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
