@@ -30,6 +30,9 @@ mod snapshot;
 mod spilled;
 mod stats;
 mod table_files;
+#[cfg(all(test, not(loom)))]
+#[cfg(feature = "tracing")]
+mod tracing_tests;
 
 pub use batch_bytes::BatchOp;
 pub use builder::Builder;
