@@ -21,10 +21,9 @@ const EXTRA: u32 = 100;
 pub(super) fn pair(number: u64) -> Pair {
     let hash = |part: u64| xxh3_64(&(number ^ part << 56).to_le_bytes());
     let mut value = [b'.'; 100];
-    value
-        .chunks_exact_mut(16)
-        .zip(1..)
-        .for_each(|(part, n)| part[..8].copy_from_slice(&hash(n).to_le_bytes()));
+    for (part, n) in value.as_chunks_mut::<16>().0.iter_mut().zip(1..) {
+        part[..8].copy_from_slice(&hash(n).to_le_bytes());
+    }
     (hash(0).to_be_bytes(), value)
 }
 

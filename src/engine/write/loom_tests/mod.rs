@@ -302,7 +302,7 @@ fn loom_nobody_writes_after_the_end() {
         Setup::default(),
         [buffered, |store| {
             let pause = store.committer.pause();
-            store.committer.close_log().unwrap();
+            store.committer.close_log(false).unwrap();
             store.committer.store.health.close();
             let end = store.log.len();
             drop(pause);
