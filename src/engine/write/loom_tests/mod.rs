@@ -393,7 +393,7 @@ fn loom_a_memtable_sealed_while_another_is_flushed_stays() {
 /// The first memtable has room for one entry, and its writer may still be inserting that.
 #[test]
 fn loom_a_memtable_that_grows_keeps_every_entry() {
-    let commit: fn(&Store) = |store| drop(store.commit(Buffered).unwrap());
+    let commit: fn(&Store) = |store| _ = store.commit(Buffered).unwrap();
     check(2, Setup { memtable_bytes: 100, ..Setup::default() }, [commit, commit, READ], AFTER_FLUSH);
 }
 
