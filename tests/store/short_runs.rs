@@ -136,3 +136,12 @@ fn a_copy_made_of_symbolic_links_does_not_write_to_the_original() {
     write(&Db::open(copy.path()).unwrap(), 1).unwrap();
     assert_eq!([&dir, &copy].map(|dir| Db::open(dir.path()).unwrap().len().unwrap()), [3, 6]);
 }
+
+#[test]
+fn a_run_that_only_flushes_removes_the_log_of_earlier_runs() {
+    let env = SimEnv::new();
+    changes(&env, |db| (0..100).for_each(|run| write(db, run).unwrap()));
+    changes(&env, |db| db.flush().unwrap());
+    let segments = env.files().into_iter().filter(|(name, _)| name.ends_with(".wal"));
+    assert!(segments.map(|(_, len)| len).sum::<u64>() < 1 << 10);
+}

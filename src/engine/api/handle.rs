@@ -309,7 +309,8 @@ fn close_log(core: &Core) -> Result<()> {
         let _ = background::flush_keyspaces(core, &keyspaces);
     }
     // Each opening would read the records that are in tables, too.
-    if core.committer.visible() > core.opened.1 && !core.settings.is_in_memory && has_space(core) {
+    let has_changed = core.committer.visible() > core.opened.1 || core.store.metrics.write.flushes.get() > 0;
+    if has_changed && !core.settings.is_in_memory && has_space(core) {
         let _ = background::release_log(core);
     }
     let is_writable = core.store.health.check_writable().is_ok();
