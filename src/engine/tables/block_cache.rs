@@ -14,6 +14,7 @@ use crate::fork::Origin;
 use crate::fs::no_wait;
 use crate::metrics::{Metrics, add};
 use crate::sync::std_lock;
+use esker_table::random::Random;
 use esker_table::slice::prefetch_front;
 use esker_table::{BlockCache, CachedBlock, Found, LookupKey, ReadOptions, Reservation, Slice, Verify};
 use quick_cache::Weighter;
@@ -312,9 +313,9 @@ impl BlockCache for CachedBlocks {
             let is_full = self.shared.blocks.weight() >= self.shared.blocks.capacity() / 16 * 15;
             self.is_full.store(is_full, Ordering::Relaxed);
         }
-        // Choose by a hash. If exactly every fourth offer were admitted, a regular pattern of lookups could
+        // Choose at random. If exactly every fourth offer were admitted, a regular pattern of lookups could
         // make that the same kind of block each time.
-        let is_chosen = Mix::default().hash_one(offer).is_multiple_of(KEPT_OF);
+        let is_chosen = Random::new(offer).next_u64().is_multiple_of(KEPT_OF);
         is_chosen || !self.is_full.load(Ordering::Relaxed)
     }
 

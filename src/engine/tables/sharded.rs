@@ -33,7 +33,7 @@ pub(super) struct Mix(u64);
 impl BuildHasher for Mix {
     type Hasher = Mix;
     fn build_hasher(&self) -> Mix {
-        Mix(0x9e37_79b9_7f4a_7c15)
+        Mix(0xff51_afd7_ed55_8ccd)
     }
 }
 
@@ -44,16 +44,16 @@ impl Hasher for Mix {
         }
     }
 
+    /// Folds the halves of a wide product. That spreads each bit over the whole word, so no last round is
+    /// needed.
     #[inline]
     fn write_u64(&mut self, n: u64) {
-        let wide = u128::from(self.0 ^ n) * 0xff51_afd7_ed55_8ccd_u128;
-        self.0 = (wide as u64) ^ ((wide >> 64) as u64).rotate_left(29) ^ n;
+        let wide = u128::from(self.0 ^ n) * 0x9e37_79b9_7f4a_7c15_u128;
+        self.0 = (wide as u64) ^ ((wide >> 64) as u64);
     }
 
     #[inline]
     fn finish(&self) -> u64 {
-        let mut h = self.0;
-        h = (h ^ (h >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);
-        h ^ (h >> 32)
+        self.0
     }
 }
