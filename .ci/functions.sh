@@ -32,7 +32,6 @@ lint_other_crates() {
         CUSTOM_LIBFUZZER_PATH=$PWD/libfuzzer.a CARGO_INCREMENTAL=0 \
             cargo clippy "${options[@]}" --manifest-path "$folder/Cargo.toml" --all-features -- -D warnings
     done
-    tests/rocksdb/random/run lint
 }
 
 # from_debian COMMAND PACKAGE...: installs the packages if the command, or a file of that path, is missing.
