@@ -9,11 +9,22 @@
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The files are read at most once in this time. Each flush and compaction of each store asks for the limit.
+const READ_EVERY: Duration = Duration::from_secs(1);
 
 /// Returns the size of the machine's memory or the lowest cgroup limit of the process, whichever is smaller.
-/// Returns `None` if neither is known.
-pub(super) fn limit() -> Option<u64> {
-    limit_below(Path::new("/"))
+/// Returns `None` if neither is known. `now` is the time of a monotonic clock.
+pub(super) fn limit(now: Duration) -> Option<u64> {
+    static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
+    static VALID_UNTIL_MILLIS: AtomicU64 = AtomicU64::new(0);
+    if now.as_millis() as u64 >= VALID_UNTIL_MILLIS.load(Ordering::Acquire) {
+        LIMIT.store(limit_below(Path::new("/")).unwrap_or(u64::MAX), Ordering::Relaxed);
+        VALID_UNTIL_MILLIS.store((now + READ_EVERY).as_millis() as u64, Ordering::Release);
+    }
+    Some(LIMIT.load(Ordering::Relaxed)).filter(|&bytes| bytes != u64::MAX)
 }
 
 /// Like [`limit`], with `root` instead of the root of the file system.

@@ -205,7 +205,7 @@ impl Env for LocalEnv {
 
     #[cfg(target_os = "linux")]
     fn memory_limit(&self) -> Option<u64> {
-        super::cgroup::limit()
+        super::cgroup::limit(self.monotonic())
     }
 
     #[cfg(not(target_os = "linux"))]
