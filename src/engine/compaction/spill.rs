@@ -24,6 +24,9 @@ use esker_table::{
 };
 use std::sync::Arc;
 
+/// The bits for each key in the filter of a spill.
+const FILTER_BITS: u32 = 10;
+
 /// Some operations of one keyspace.
 pub(crate) struct Spill {
     table: Arc<Table>,
@@ -43,24 +46,29 @@ impl Spill {
         context: &JobContext<'_>,
         mut entries: impl Iterator<Item = (&'e [u8], Trailer, &'e [u8])>,
     ) -> Result<Spill> {
-        Spill::build(context, |table| {
+        Spill::build(context, FILTER_BITS, |table| {
             entries.try_for_each(|(key, trailer, stored)| table.add(key, trailer, stored))
         })
     }
 
-    /// Makes one spill of several.
+    /// Makes one spill of several. It has no filter, whose builder would keep a hash of each key in memory.
     pub(crate) fn join(context: &JobContext<'_>, spills: &[Spill]) -> Result<Spill> {
-        let joined = Spill::build(context, |table| {
+        let joined = Spill::build(context, 0, |table| {
             each_entry(context, spills, |key, trailer, stored| table.add(key, trailer, stored))
         })?;
         Ok(Spill { depth: spills.iter().map(|spill| spill.depth + 1).max().unwrap_or(0), ..joined })
     }
 
-    fn build(context: &JobContext<'_>, fill: impl FnOnce(&mut NewTable<'_>) -> Result<()>) -> Result<Spill> {
+    fn build(
+        context: &JobContext<'_>,
+        filter_bits: u32,
+        fill: impl FnOnce(&mut NewTable<'_>) -> Result<()>,
+    ) -> Result<Spill> {
         let mut files = context.new_files();
         (files.name, files.unsynced) = (FileName::Spill, Some(Vec::new()));
         let format = context.registry.by_name("block")?;
-        let options = WriteOptions::default().with_compression(Compression::None).with_filter_bits(10);
+        let options =
+            WriteOptions::default().with_compression(Compression::None).with_filter_bits(filter_bits);
         let mut table = files.create(&**format, &options)?;
         fill(&mut table)?;
         let path = table.path.clone();
