@@ -116,7 +116,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/scope", "pages scoped < readable writable < atomic"),
     ("src/engine/scrub", "bookmark queue < scrubber < paced_file"),
     ("src/engine/sorted", "sort < flat_map"),
-    ("src/engine/space", "reserve_file shortage < tables < rule < disk < lending"),
+    ("src/engine/space", "reserve_file shortage < reserve shared_floors tables < rule < disk < lending"),
     (
         "src/engine/store",
         "store_id < openings < backup_lag descent directory settings surveys unnumbered \

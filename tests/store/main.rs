@@ -41,7 +41,7 @@ mod operators;
 mod own_formats;
 mod panics;
 mod pinning;
-mod pool_syncs;
+mod pool_disks;
 mod queue;
 mod rate_limits;
 mod readers;

@@ -46,6 +46,8 @@ thread_local! {
 /// those of the others. One under a [rate limit](crate::Db::set_compaction_rate) does not: it gets an extra
 /// thread. Each limit has at most twice as many of those as the pool has for compactions.
 ///
+/// The stores on one disk also share the fixed part of their reserves, and none keeps its MANIFEST open.
+///
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// use esker::{Db, memory::Pool};
@@ -144,7 +146,7 @@ impl Pool {
         let (members, unchecked, checking) = Default::default();
         let pool = PoolState {
             origin: Origin::default(),
-            shared: Shared { workers, memory },
+            shared: Shared { workers, floors: memory.is_some().then(Arc::default), memory },
             limits: settings.limits(),
             limits_memtables,
             members,

@@ -16,6 +16,7 @@
 //!   kept-log/         segments that only readers of changes need
 //!   CHECKSUMS         the checksums of tables that a backup has read
 //!   ESKER-RESERVE     allocated space without data, for the way out of a full disk
+//!   ESKER-RESERVE.shared  the part of it that the stores of a pool share, by hard links
 //!   SCRUB             how far scrubbing has come
 //!   STORE-ID          the identity under which the store is backed up
 //!   STORE-ORIGIN      where a restored or copied store came from
@@ -53,11 +54,13 @@ pub(crate) const STORE_ID: &str = "STORE-ID";
 pub(crate) const STORE_ORIGIN: &str = "STORE-ORIGIN";
 /// The file that holds the reserve. Its content is not checked, so it has a name that no file of a user has.
 pub(crate) const RESERVE: &str = "ESKER-RESERVE";
+/// The part of the reserve that the stores of a pool share.
+pub(crate) const SHARED_RESERVE: &str = "ESKER-RESERVE.shared";
 
 /// Returns whether `name` is one of the store's auxiliary files or directories, which the MANIFEST does not
 /// list.
 pub(crate) fn is_side_file(name: &str) -> bool {
-    [LOST, KEPT_LOG, RESERVE].contains(&name)
+    [LOST, KEPT_LOG, RESERVE, SHARED_RESERVE].contains(&name)
         || is_key_file(name)
         || [BYPASSED, CHANGES, CHECKSUMS, SCRUB, STORE_ID, STORE_ORIGIN]
             .contains(&name.strip_suffix(".tmp").unwrap_or(name))

@@ -92,10 +92,10 @@ fn switch_current(env: &dyn Env, dir: &Path) -> Result<()> {
 pub(crate) struct Manifest {
     pub(super) number: u64,
     path: PathBuf,
-    file: Box<dyn WritableFile>,
     mirror_path: PathBuf,
-    mirror: Box<dyn WritableFile>,
-    /// The last bytes of `file`, which the mirror lacks.
+    /// `None` while they are [closed](Manifest::close_files).
+    files: Option<Files>,
+    /// The last bytes of the MANIFEST, which the mirror lacks.
     unmirrored: Vec<u8>,
     key: Option<LogKey>,
     /// The bytes written.
@@ -105,6 +105,12 @@ pub(crate) struct Manifest {
     pub(super) synced: u64,
     /// The offset at which the first edit ends. That edit is a snapshot of the whole state.
     snapshot_end: u64,
+}
+
+#[derive(Debug)]
+struct Files {
+    manifest: Box<dyn WritableFile>,
+    mirror: Box<dyn WritableFile>,
 }
 
 impl Manifest {
@@ -155,21 +161,51 @@ impl Manifest {
         if bytes.strip_prefix(&*mirrored) != Some(&*seal) {
             return None;
         }
-        let (file, mirror) =
-            (env.reopen(&path, len, false).ok()?, env.reopen(&mirror_path, synced, false).ok()?);
-        let unmirrored = seal;
-        Some(Manifest {
+        let mut manifest = Manifest {
             number,
             path,
-            file,
             mirror_path,
-            mirror,
-            unmirrored,
+            files: None,
+            unmirrored: seal,
             key: None,
             len,
             synced,
             snapshot_end,
-        })
+        };
+        manifest.open_files(env).ok()?.then_some(manifest)
+    }
+
+    /// Gives the descriptors back, until the files are [opened](Manifest::open_files) again.
+    pub(super) fn close_files(&mut self) {
+        self.files = None;
+    }
+
+    /// Whether the environment can open the files again.
+    pub(super) fn can_reopen(&self, env: &dyn Env) -> bool {
+        env.reopen(&self.path, self.len, false).is_ok()
+    }
+
+    /// Opens the files, unless they are open. Returns `false` if they are not as they were left, so that a new
+    /// MANIFEST must take their place.
+    ///
+    /// # Errors
+    /// A [shortage](Error::is_shortage).
+    pub(super) fn open_files(&mut self, env: &dyn Env) -> Result<bool> {
+        if self.files.is_some() {
+            return Ok(true);
+        }
+        let reopen = |path: &Path, len: u64| {
+            let file = env
+                .file_len(path)
+                .and_then(|found| (found == len).then(|| env.reopen(path, len, false)).transpose());
+            match file.map_err(|error| Error::io(path, "open", error)) {
+                Err(error) if !error.is_shortage() => Ok(None),
+                file => file,
+            }
+        };
+        let (manifest, mirror) = (reopen(&self.path, self.len)?, reopen(&self.mirror_path, self.synced)?);
+        self.files = manifest.zip(mirror).map(|(manifest, mirror)| Files { manifest, mirror });
+        Ok(self.files.is_some())
     }
 
     /// Creates both files, and writes the header.
@@ -183,9 +219,8 @@ impl Manifest {
         Ok(Manifest {
             number: header.number,
             path,
-            file,
             mirror_path,
-            mirror,
+            files: Some(Files { manifest: file, mirror }),
             unmirrored: bytes.to_vec(),
             key,
             len: HEADER_LEN as u64,
@@ -202,7 +237,7 @@ impl Manifest {
     }
 
     /// Makes an edit durable in both files. Then writes a seal: an empty record, which proves that the edit
-    /// was synced.
+    /// was synced. The files must be open.
     ///
     /// # Errors
     /// `Invalid` if the edit is too long for a record. Nothing is then written. `Io` if writing failed. The
@@ -213,23 +248,26 @@ impl Manifest {
         if payload.len() > MAX_PAYLOAD_LEN {
             return Err(Error::invalid("version edit", format!("{} bytes are too many", payload.len())));
         }
-        self.write(&payload)?;
-        self.file.sync().map_err(|e| Error::io(&self.path, "sync", e))?;
+        let files = self.files.take().ok_or(Error::Closed)?;
+        self.write(&*files.manifest, &payload)?;
+        files.manifest.sync().map_err(|e| Error::io(&self.path, "sync", e))?;
         self.synced = self.len;
         let bytes = std::mem::take(&mut self.unmirrored);
-        self.mirror.append(&bytes).map_err(|e| Error::io(&self.mirror_path, "write", e))?;
-        self.mirror.sync().map_err(|e| Error::io(&self.mirror_path, "sync", e))?;
-        self.write(&[])
+        files.mirror.append(&bytes).map_err(|e| Error::io(&self.mirror_path, "write", e))?;
+        files.mirror.sync().map_err(|e| Error::io(&self.mirror_path, "sync", e))?;
+        self.write(&*files.manifest, &[])?;
+        self.files = Some(files);
+        Ok(())
     }
 
     /// Appends a record, which states how far the file is synced. The synced length excludes the preceding
     /// seal, because a crash can tear that seal and this record together.
-    fn write(&mut self, payload: &[u8]) -> Result<()> {
+    fn write(&mut self, file: &dyn WritableFile, payload: &[u8]) -> Result<()> {
         let mut record = Vec::new();
         Framing::of(self.number, self.key.is_some()).append(&mut record, self.len, self.synced, &[payload]);
         let appended = match &self.key {
-            Some(key) => append_encrypted(&*self.file, key, self.len, &mut record),
-            None => self.file.append(&record),
+            Some(key) => append_encrypted(file, key, self.len, &mut record),
+            None => file.append(&record),
         };
         appended.map_err(|e| Error::io(&self.path, "write", e))?;
         self.len += record.len() as u64;

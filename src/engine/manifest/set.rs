@@ -87,6 +87,8 @@ pub(crate) struct VersionSet {
     left_tmp: Mutex<BTreeSet<u64>>,
     rotate_after: u64,
     pub(crate) is_space_scarce: AtomicBool,
+    /// Whether the MANIFEST is open only during an edit.
+    closes_files: AtomicBool,
     /// The number of the last MANIFEST that scrubbing found damaged. Locked under `log`.
     damaged: Mutex<Option<u64>>,
 }
@@ -156,6 +158,7 @@ impl VersionSet {
             left_tmp: Mutex::default(),
             rotate_after: ROTATE_AFTER,
             is_space_scarce: AtomicBool::new(false),
+            closes_files: AtomicBool::new(false),
             damaged: Mutex::default(),
         }
     }
@@ -324,6 +327,16 @@ impl VersionSet {
         Ok(())
     }
 
+    /// Saves two descriptors from now on, if the environment allows it. Each edit then needs two free ones.
+    pub(crate) fn close_between_edits(&self) {
+        if let Log::Open(manifest) = &mut *self.log.lock()
+            && manifest.can_reopen(&*self.env)
+        {
+            self.closes_files.store(true, Ordering::Relaxed);
+            manifest.close_files();
+        }
+    }
+
     /// Completes the interrupted renames of tables. The state must be durable. A loaded one need not be: its
     /// last edit may be only in the page cache, and after a power loss the final names would prove that the
     /// MANIFEST has lost it.
@@ -402,10 +415,13 @@ impl VersionSet {
                 self.rotate_after
             };
             let is_damaged = *std_lock(&self.damaged) == Some(manifest.number);
-            if is_damaged || manifest.is_unfit(least, &self.keys) {
+            if is_damaged || manifest.is_unfit(least, &self.keys) || !manifest.open_files(&*self.env)? {
                 *manifest = self.rewrite(manifest.number)?;
             }
             manifest.append(edit)?;
+            if self.closes_files.load(Ordering::Relaxed) {
+                manifest.close_files();
+            }
         }
         Ok(())
     }

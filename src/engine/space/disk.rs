@@ -3,8 +3,10 @@
 //! The lock is held across calls that ask for the free space or resize the reserve, so that both are of one
 //! moment. No other lock of the store is taken under it. A write within its allowance does not take it.
 
-use super::reserve_file::{MIN_FLOOR, MIN_PIECE, ReserveFile};
+use super::reserve::{Lengths, Reserve};
+use super::reserve_file::{MIN_FLOOR, MIN_PIECE};
 use super::rule::{Facts, MAX_ALLOWED, Space, Usage};
+use super::shared_floors::SharedFloors;
 use super::shortage::{Retry, Shortage};
 use super::tables::TableNeeds;
 use crate::error::{Error, Result};
@@ -43,8 +45,8 @@ pub(crate) struct Disk {
 
 #[derive(Debug)]
 struct State {
-    file: ReserveFile,
-    /// The length that the file should have.
+    reserve: Reserve,
+    /// The length that it should have.
     wanted: u64,
     /// The spare space at the last look, less the tables that were added since.
     spare: u64,
@@ -126,7 +128,7 @@ impl Disk {
     /// It holds nothing until it is [opened](Disk::open).
     pub(crate) fn new(env: Arc<dyn Env>, dir: &Path) -> Arc<Disk> {
         let state = State {
-            file: ReserveFile::new(env.clone(), dir),
+            reserve: Reserve::new(&env, dir),
             wanted: 0,
             spare: 0,
             tables: TableNeeds::default(),
@@ -152,14 +154,19 @@ impl Disk {
         std_lock(&self.state)
     }
 
-    /// Takes over the reserve that the last opening has left. The caller must have locked the directory.
-    pub(crate) fn open(&self) {
-        self.lock().file.open(self.free().is_some());
+    /// Takes over the reserve that the last opening has left, and shares its floor if there are `floors`. The
+    /// caller must have locked the directory.
+    pub(crate) fn open(&self, floors: Option<&SharedFloors>) {
+        let is_known = self.free().is_some();
+        if is_known && let Some(floors) = floors {
+            floors.join(&*self.env, &self.dir);
+        }
+        self.lock().reserve.open(is_known);
     }
 
     /// Leaves the reserve to the next opening.
     pub(crate) fn close(&self) {
-        self.lock().file.close();
+        self.lock().reserve.close();
     }
 
     /// Whether the reserve has any space, or the environment tells nothing about its space.
@@ -171,18 +178,18 @@ impl Disk {
     pub(crate) fn hold_floor(&self) {
         let mut state = self.lock();
         if let Some(free) = self.free() {
-            state.file.grow(MIN_FLOOR, free);
+            state.reserve.hold_floor(free);
         }
     }
 
     /// Gives all of the reserve back.
     pub(crate) fn hold_nothing(&self) {
-        self.lock().file.shrink(0);
+        self.lock().reserve.give_up();
     }
 
     /// Lets flushes take half of the least floor, until the next change of the tables.
     pub(crate) fn lower_floor(&self) {
-        self.lock().file.set_floor(MIN_FLOOR / 2);
+        self.lock().reserve.set_floor(MIN_FLOOR / 2);
     }
 
     pub(crate) fn note_tables(&self, tables: TableNeeds) {
@@ -190,7 +197,7 @@ impl Disk {
         let added = tables.bytes.saturating_sub(state.tables.bytes);
         state.spare = state.spare.saturating_sub(added);
         state.tables = tables;
-        state.file.set_floor(tables.floor);
+        state.reserve.set_floor(tables.floor);
         if state.spare < PLENTY {
             self.allowed.store(0, Relaxed);
         }
@@ -205,7 +212,7 @@ impl Disk {
     pub(crate) fn note_removal(&self) {
         let mut state = self.lock();
         state.report.frees += 1;
-        state.file.has_removed = true;
+        state.reserve.note_removal();
     }
 
     pub(super) fn free(&self) -> Option<u64> {
@@ -213,30 +220,32 @@ impl Disk {
     }
 
     pub(super) fn held(&self) -> u64 {
-        self.lock().file.held()
+        self.lock().reserve.held()
     }
 
     pub(super) fn floor(&self) -> u64 {
-        self.lock().file.floor
+        self.lock().reserve.floor
     }
 
-    /// See [`ReserveFile::lend`]. A loan ends the allowance.
+    /// See [`Reserve::lend`]. A loan ends the allowance.
     pub(super) fn lend(&self, bytes: u64, kept: u64) -> u64 {
         let mut state = self.lock();
         self.allowed.store(0, Relaxed);
-        let lent = state.file.lend(bytes, kept);
+        let lent = state.reserve.lend(bytes, kept);
         state.report.frees += u64::from(lent > 0);
         lent
     }
 
-    /// Takes free space for what it has lent since it had `before` bytes, before another program does. The
-    /// default is the length that it should have.
-    pub(super) fn take_back_loans(&self, before: Option<u64>) {
+    pub(super) fn lengths(&self) -> Lengths {
+        self.lock().reserve.lengths()
+    }
+
+    /// Takes free space for what it has lent since it had the lengths `before`, before another program does.
+    /// The default is the length that it should have.
+    pub(super) fn take_back_loans(&self, before: Option<Lengths>) {
         let mut state = self.lock();
-        let before = before.unwrap_or(state.wanted);
-        if state.file.held() < before {
-            state.file.grow_back(before, self.free().unwrap_or(0));
-        }
+        let before = before.unwrap_or_else(|| state.reserve.divide(state.wanted));
+        state.reserve.grow_back(before, || self.free().unwrap_or(0));
     }
 }
 
@@ -252,8 +261,8 @@ impl Disk {
         let reported = self.free()?;
         Some(Space::of(Facts {
             free: if is_overstated { 0 } else { reported },
-            held: state.file.held(),
-            floor: state.file.floor,
+            held: state.reserve.held(),
+            floor: state.reserve.floor,
             booked: self.for_compactions.load(Relaxed),
             is_full: state.shortage.is_some(),
             tables: state.tables,
@@ -278,11 +287,11 @@ impl Disk {
         if space.held < wanted {
             // The log keeps the rest of its last loan. Otherwise each of its blocks would need a new one.
             let free = if bytes > 0 { space.free.saturating_sub(MIN_PIECE) } else { space.free };
-            state.report.is_overstated = !state.file.grow(wanted, free);
+            state.report.is_overstated = !state.reserve.grow(wanted, free);
         } else if bytes == 0 || space.free < space.held {
             // The reserve may no longer cover the allowance.
             self.allowed.fetch_min(usage.taken + space.allowance(), Relaxed);
-            state.report.frees += u64::from(state.file.shrink(wanted) > 0);
+            state.report.frees += u64::from(state.reserve.shrink(wanted) > 0);
         }
         if state.report.is_overstated || space.free.saturating_add(space.held) < wanted {
             self.measure_in(&state, usage, state.report.is_overstated)

@@ -64,7 +64,7 @@ impl Disk {
             Err(error) if lacks_space(&error) && self.lend(SMALL, 0) > 0 => {}
             made => return made,
         }
-        let before = self.held();
+        let before = self.lengths();
         let made = self.repeat(FOR_A_NAME, 0, make);
         self.take_back_loans(Some(before));
         made
@@ -302,7 +302,7 @@ mod tests {
         env.set_capacity(Some(held));
         let reserve = Disk::new(Arc::new(env.clone()), Path::new("/"));
         env.allocate(&Path::new("/").join(RESERVE), held).unwrap();
-        reserve.open();
+        reserve.open(None);
         assert_eq!(reserve.held(), held);
         (env, reserve)
     }

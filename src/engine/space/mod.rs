@@ -17,7 +17,8 @@
 //!    deletes.
 //! 3. Flushes and compactions [borrow](LendingEnv) from the file, down to the floor. They pay back when their
 //!    inputs are removed. So a compaction whose inputs somebody keeps must fit into the spare part too.
-//! 4. The floor is lent only to an opening, to the MANIFEST and to writes of a few blocks.
+//! 4. The floor is lent only to an opening, to the MANIFEST and to writes of a few blocks. The stores
+//!    of a pool [share](SharedFloors) most of it.
 //!
 //! Asking the system for each write would be slow, so writers get an *allowance* between two looks. The file
 //! covers it too.
@@ -27,8 +28,10 @@
 
 mod disk;
 mod lending;
+mod reserve;
 mod reserve_file;
 mod rule;
+mod shared_floors;
 mod shortage;
 mod tables;
 
@@ -36,4 +39,5 @@ pub(crate) use disk::{Booking, Disk, Need, Turn, Work};
 pub(crate) use lending::LendingEnv;
 pub(crate) use reserve_file::MIN_FLOOR;
 pub(crate) use rule::{Effect, Space, Usage, Verdict};
+pub(crate) use shared_floors::SharedFloors;
 pub(crate) use tables::{DELETE_BYTES, TableNeeds};

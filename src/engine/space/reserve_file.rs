@@ -3,10 +3,9 @@
 //! The file shrinks by whole *pieces*, and no call allocates more than one piece. Btrfs frees an extent only
 //! as a whole, so cutting a file that was allocated at once would free nothing there.
 
-use crate::fs::filename::RESERVE;
 use crate::fs::{Env, lacks_space};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The floor of an empty store. It writes only a few blocks, but XFS creates no file with less than about 200
@@ -30,7 +29,7 @@ fn round_down(len: u64) -> u64 {
     len - len % piece_at(len)
 }
 
-fn round_up(len: u64) -> u64 {
+pub(super) fn round_up(len: u64) -> u64 {
     len.next_multiple_of(piece_at(len))
 }
 
@@ -43,28 +42,42 @@ pub(super) struct ReserveFile {
     /// The length of the file. `None` while this process must leave it alone, or if the environment cannot
     /// allocate.
     len: Option<u64>,
-    /// The bytes at its start that only small writes may take.
-    pub(super) floor: u64,
     /// Whether the store has removed a file since this one last asked for more than the disk reports.
     pub(super) has_removed: bool,
 }
 
 impl ReserveFile {
     /// It holds nothing until it is [opened](ReserveFile::open).
-    pub(super) fn new(env: Arc<dyn Env>, dir: &Path) -> ReserveFile {
-        ReserveFile { env, path: dir.join(RESERVE), len: None, floor: MIN_FLOOR, has_removed: true }
+    pub(super) fn new(env: Arc<dyn Env>, path: PathBuf) -> ReserveFile {
+        ReserveFile { env, path, len: None, has_removed: true }
     }
 
     /// Takes over what the last opening has left, if the free space `is_known`.
     pub(super) fn open(&mut self, is_known: bool) {
         let mut len = if is_known { self.env.file_len(&self.path).unwrap_or(0) } else { 0 };
-        // The copy of a directory may share the file, or have a hole for it.
-        let has_holes = || self.set_len(len).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData);
-        if len > 0 && (self.env.is_linked(&self.path) || has_holes()) {
+        // The copy of a directory may share the file.
+        if len > 0 && (self.env.is_linked(&self.path) || self.has_holes(len)) {
             let _ = self.env.remove_file(&self.path);
             len = 0;
         }
         self.len = Some(len);
+    }
+
+    /// The same for a file that other stores use too. It stays closed if it is missing.
+    pub(super) fn open_shared(&mut self) {
+        self.len = self.env.file_len(&self.path).ok();
+        if self.len.is_some_and(|len| self.has_holes(len)) {
+            self.remove();
+        }
+    }
+
+    /// A program that copies a directory may leave holes.
+    fn has_holes(&self, len: u64) -> bool {
+        self.set_len(len).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.len.is_some()
     }
 
     /// Leaves the file to the next opening.
@@ -72,9 +85,22 @@ impl ReserveFile {
         self.len = None;
     }
 
-    /// The floor takes whole pieces. The rest of its last one cannot be lent, so no write may count on it.
-    pub(super) fn set_floor(&mut self, bytes: u64) {
-        self.floor = round_up(bytes);
+    /// Closes the file, and removes its name.
+    pub(super) fn remove(&mut self) {
+        if self.len.take().is_some() {
+            let _ = self.env.remove_file(&self.path);
+        }
+    }
+
+    /// Like [`held`](ReserveFile::held), with what other stores have changed.
+    pub(super) fn len_on_disk(&self) -> u64 {
+        if self.is_open() { self.env.file_len(&self.path).unwrap_or(0) } else { 0 }
+    }
+
+    /// Takes note of what other stores have changed. Returns the length.
+    pub(super) fn look_again(&mut self) -> u64 {
+        self.len = self.len.map(|_| self.len_on_disk());
+        self.held()
     }
 
     pub(super) fn held(&self) -> u64 {

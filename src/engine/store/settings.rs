@@ -10,6 +10,7 @@ use crate::fs::{Background, Env, LocalEnv};
 use crate::memtable::Memtable;
 use crate::options::{ByLevel, Durability, KeyspaceOptions, Recovery, TableIo};
 use crate::record::MAX_PAYLOAD_LEN;
+use crate::space::SharedFloors;
 use crate::tables::{Cache, FormatRegistry};
 use crate::workers::Workers;
 use crate::write::limits::WriteLimits;
@@ -86,6 +87,8 @@ pub(crate) struct Shared {
     pub(crate) workers: Arc<Workers>,
     /// `None` if each store has its own.
     pub(crate) memory: Option<SharedMemory>,
+    /// The same.
+    pub(crate) floors: Option<Arc<SharedFloors>>,
 }
 
 /// The memory of a pool.
@@ -187,6 +190,11 @@ impl Settings {
     /// The memory of the store's pool, if it shares that.
     pub(crate) fn shared_memory(&self) -> Option<&SharedMemory> {
         self.shared.as_ref()?.memory.as_ref()
+    }
+
+    /// The floors of the store's pool, if it shares them.
+    pub(crate) fn shared_floors(&self) -> Option<&SharedFloors> {
+        self.shared.as_ref()?.floors.as_deref().filter(|_| self.reserve_space)
     }
 
     /// How the log is written. A kill can tear a record in a map, but hardly one that a system call writes.

@@ -39,7 +39,7 @@ impl Found<'_> {
     ) -> Result<(Segment, usize)> {
         let Found { settings, dir, set, recovered, .. } = self;
         refuse_unknown_features(dir, self.replay)?;
-        disk.open();
+        disk.open(settings.shared_floors());
         let may_go_on =
             !is_lock_new && !retention.keeps_changes() && (disk.has_floor() || !settings.reserve_space);
         let mut removed_files = 0;
@@ -63,6 +63,9 @@ impl Found<'_> {
         let repaired = set.with_state(|state| state.repaired);
         Descent::note_opening(&*settings.env, dir, recovered.last_seqno, repaired)
             .map_err(explain_full_disk)?;
+        if settings.shared_memory().is_some() {
+            set.close_between_edits();
+        }
         Ok((segment, removed_files))
     }
 

@@ -145,7 +145,7 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     // A restore may have begun and failed since the first look.
     directory::refuse_half_restored(dir, &directory::names_in(&*env, dir)?)?;
     let disk = Disk::new(env.clone(), dir);
-    disk.open();
+    disk.open(None);
     let env = LendingEnv::wrap(env, disk);
     let mut formats = FormatRegistry::builtin();
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
