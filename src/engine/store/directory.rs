@@ -135,8 +135,10 @@ pub(crate) fn refuse_half_restored(dir: &Path, names: &[String]) -> Result<()> {
 
 /// Creates a directory and its missing parents, and makes their names durable.
 pub(crate) fn create_dir(env: &dyn Env, dir: &Path) -> Result<()> {
-    let missing: Vec<&Path> =
-        dir.ancestors().take_while(|d| !d.as_os_str().is_empty() && env.read_dir(d).is_err()).collect();
+    // A parent may hold thousands of stores. So it is listed only if the environment gives it no length.
+    let exists =
+        |dir: &Path| dir.as_os_str().is_empty() || env.file_len(dir).is_ok() || env.read_dir(dir).is_ok();
+    let missing: Vec<&Path> = dir.ancestors().take_while(|dir| !exists(dir)).collect();
     env.create_dir_all(dir).map_err(|error| Error::io(dir, "create", error))?;
     for created in missing {
         sync_parent(env, created)?;
