@@ -54,8 +54,8 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/background",
-        "giving_way interrupts keepers prefix_filters simulation told_job < new_tables < estimates flush < bypass pick_context run space < fifo outdated \
-         removed_log replace_damaged rescue slices < room < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
+        "giving_way interrupts keepers prefix_filters simulation told_job < new_tables < estimates flush rebundle < bypass pick_context run space < fifo outdated \
+         removed_log replace_damaged rescue slices together < room < scheduler scrub < brief_runs manual old_keys reclaim < admission purge < steps < threads < pool",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     (
@@ -93,7 +93,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/manifest",
-        "ages pointers < file_meta < data_file edit run_tables value_table < encoding version < stamp state < \
+        "ages pointers < file_meta < data_file edit run_tables value_table < bundles encoding version < stamp state < \
          footprint inventory limits replayed < bypassed log < set",
     ),
     (
@@ -124,7 +124,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/engine/tables",
-        "admission new_files prefix_filter read_mode segment sharded table verification < pair_cache registry < block_cache table_file < shared_cache table_cache < level_view",
+        "admission bundle prefix_filter read_mode segment sharded table verification < bundler pair_cache registry < block_cache new_files table_file < shared_cache table_cache < level_view",
     ),
     ("src/engine/tables/segment", "index < salvage values < cursor < reader"),
     ("src/engine/tools", "checkpoint inspect table_writer < repair verify < backup"),
@@ -138,7 +138,7 @@ const FLOORS: &[(&str, &str)] = &[
         "src/engine/tools/backup/continuous",
         "ages options outbox signals tail < backlog < job < base pruner < shipper",
     ),
-    ("src/engine/tools/repair", "knowledge < rebuild records report < log"),
+    ("src/engine/tools/repair", "knowledge < finder rebuild records report < log"),
     (
         "src/engine/transaction",
         "options own_range_deletes writes < own_writes retry < memory < range < cursor reads",

@@ -7,6 +7,7 @@ mod advice;
 mod at_once;
 mod backup;
 mod batch_bytes;
+mod bundles;
 mod bypass;
 mod changes;
 mod checkpoints;

@@ -2,7 +2,7 @@
 
 use esker::env::{Background, Env};
 use esker::memory::Pool;
-use esker::testing::SimEnv;
+use esker::testing::{Fault, SimEnv};
 use esker::{Db, Durability, KeyspaceOptions, WriteBatch, WriteOptions};
 use std::sync::{Arc, mpsc};
 
@@ -95,6 +95,11 @@ fn a_store_opens_its_manifest_for_each_edit_and_replaces_one_that_was_removed() 
     let _db = Db::builder().env(Arc::new(alone.clone())).open("/0").unwrap();
     stores[0].create_keyspace("first", KeyspaceOptions::new()).unwrap();
     assert_eq!(env.descriptors(), alone.descriptors() - 2);
+
+    env.fail_from(env.calls(), Fault::NoDescriptors);
+    assert!(stores[0].create_keyspace("second", KeyspaceOptions::new()).unwrap_err().is_shortage());
+    assert_eq!(stores[0].stats().read_only, None);
+    env.clear_faults();
 
     env.remove_file("/0/MANIFEST-000001".as_ref()).unwrap();
     stores[0].create_keyspace("second", KeyspaceOptions::new()).unwrap();

@@ -111,6 +111,14 @@ impl Case {
         Ok(())
     }
 
+    fn check_checkpoint(&mut self, db: &Db) -> Result<()> {
+        let dir = format!("/copy-{}", self.random.next_u64());
+        db.checkpoint(&dir)?;
+        let copy = self.builder().read_only(true).open(&dir)?;
+        assert!(contents(&copy)? == *self.present(), "the checkpoint differs");
+        Ok(())
+    }
+
     fn step(&mut self, db: &Db, reader: &Db) -> Result<()> {
         match self.random.below(100) {
             0 => db.flush(),
@@ -125,7 +133,9 @@ impl Case {
                 assert!(contents(reader)? == *self.present(), "the reader differs");
                 Ok(())
             }
-            8..20 => {
+            8 => self.keyspace(db)?.compact(..),
+            9 => self.check_checkpoint(db),
+            10..20 => {
                 self.env.advance(Duration::from_millis(self.random.below(20_000)));
                 db.step_background().map(drop)
             }

@@ -173,6 +173,7 @@ impl StoreChoice {
             reserve_space(self.reserves),
             stop_if_removed(self.switches & 2 != 0),
             keep_changed_options(self.switches != 5),
+            bundles_from(if matches!(self.switches, 3 | 6 | 7) { 1 } else { 16 }),
             allow_other_files(self.switches & 4 != 0)
         )
     }

@@ -106,14 +106,15 @@ pub(super) fn stores(embedded: &Embedded, open: Open, count: u32, dir: &Path) ->
     };
     let Some(cost) = cost(count, embedded.patience(), create)? else { return Ok(Figures::new()) };
     stores.iter().zip(0..).try_for_each(|(store, n)| check(&**store, 0, three_pairs(n)[0]))?;
-    let reserve = std::fs::metadata(dir.join("0/ESKER-RESERVE")).map_or(0, |file| file.len()) as f64;
+    let [own, shared] = ["ESKER-RESERVE", "ESKER-RESERVE.shared"]
+        .map(|name| std::fs::metadata(dir.join("0").join(name)).map_or(0, |file| file.len()) as f64);
     let each = |all: f64| all / f64::from(count);
     let figures = [
         ("processor µs to create and write one", cost.processor),
         ("KiB of memory for each", each(memory() - before.0) / KIB),
         ("descriptors for each", each(descriptors() - before.1)),
-        ("KiB of disk for each, without a reserve", (each(disk_bytes(dir)? as f64) - reserve) / KIB),
-        ("KiB of reserve for each", reserve / KIB),
+        ("KiB of disk for each, without a reserve", (each(disk_bytes(dir)? as f64) - own - shared) / KIB),
+        ("KiB of reserve for each", (own + each(shared)) / KIB),
     ];
     Ok(figures.map(|(name, figure)| (format!("{count} stores: {name}"), figure)).into())
 }

@@ -3,9 +3,9 @@
 //! A close abandons the running compactions. If every run is shorter than they are, none would ever end. So a
 //! brief run that has written does a share of the work that earlier runs have left, before it closes.
 
+use super::interrupts::tolerate;
 use super::pick_context::with_pick_context;
 use super::room::run_within_space;
-use super::scheduler::tolerate;
 use crate::compaction::picker::Compaction;
 use crate::compaction::{self, PickContext};
 use crate::keyspaces::KeyspaceState;

@@ -8,11 +8,11 @@
 //! ```text
 //!   sealed because memory is short    k7                   the largest memtable
 //!   sealed with it                    k2 k3 k5 k9 ...      the next largest, until they are worth a flush
-//!   one table for each keyspace       ▪  ▪  ▪  ▪  ▪        synced in parallel, which a file system can combine
+//!   one table for each keyspace       ▪  ▪  ▪  ▪  ▪        synced in parallel; many small ones share a bundle
 //!   one sync of the directory, one of the log, one edit of the MANIFEST
 //! ```
 
-use super::new_tables::{discard, install, job_context};
+use super::new_tables::{discard, install, job_context, write_bundles};
 use super::told_job::ToldJob;
 use crate::compaction::{self, Flushed};
 use crate::error::{Error, Result};
@@ -24,9 +24,10 @@ use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
 use crate::sorted::FlatMap;
 use crate::store::{Core, ttl};
 use crate::sync::std_lock;
-use crate::tables::UnsyncedTable;
+use crate::tables::{Bundler, UnsyncedTable};
 use crate::workers::side_by_side;
 use esker_table::SeqNo;
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -38,6 +39,9 @@ const MAX_TOGETHER: usize = 256;
 /// The maximum number of keyspaces whose tables are synced at the same time. Their files stay open until they
 /// are synced.
 const SYNCS_AT_ONCE: usize = 16;
+
+/// The tables of a keyspace may go into a bundle if its memtables have at most this many bytes.
+const SMALL: usize = 32 << 10;
 
 /// The part of a flush that concerns one keyspace.
 struct KeyspaceFlush<'a> {
@@ -58,6 +62,10 @@ impl KeyspaceFlush<'_> {
     /// The estimated memory of the sealed memtables.
     fn memory(&self) -> usize {
         self.sealed.iter().map(|s| s.mem.size()).sum()
+    }
+
+    fn is_small(&self) -> bool {
+        self.memory() <= SMALL
     }
 
     /// The size of the new tables in bytes.
@@ -166,8 +174,17 @@ fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool>
     let jobs = Vec::from_iter(
         flushes.iter().map(|flush| ToldJob::begin(core, flush.keyspace, JobKind::Flush, [], 0)),
     );
-    let written = flushes.chunks_mut(SYNCS_AT_ONCE).try_for_each(|some| write_tables(core, some));
-    let ready = written.and_then(|()| sync_names(core, &flushes)).and_then(|()| ready_log(core, &flushes));
+    let small = flushes.iter().filter(|flush| flush.is_small()).count();
+    let bundler = core.settings.bundles(small).then(Bundler::default);
+    let written =
+        flushes.chunks_mut(SYNCS_AT_ONCE).try_for_each(|some| write_tables(core, some, bundler.as_ref()));
+    let named = written.and_then(|()| match &bundler {
+        Some(bundler) => {
+            write_bundles(core, bundler, flushes.iter_mut().map(|flush| &mut flush.added)).map(drop)
+        }
+        None => sync_names(core, &flushes),
+    });
+    let ready = named.and_then(|()| ready_log(core, &flushes));
     let oldest = ready.inspect_err(|_| discard(core, flushes.iter().flat_map(|flush| &flush.added)))?;
     put_in_force(core, &flushes, oldest)?;
     let took = core.store.env.monotonic().saturating_sub(began);
@@ -178,8 +195,8 @@ fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool>
     Ok(true)
 }
 
-/// Writes and syncs the tables of some keyspaces. `sync_names` syncs the directory later.
-fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
+/// Writes and syncs the tables of some keyspaces, but not the directory. Small ones only go to the `bundler`.
+fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>], bundler: Option<&Bundler>) -> Result<()> {
     for flush in &*flushes {
         core.committer.wait_visible(flush.seqno());
         // A read may still need the state before a hidden write, and a table would not keep that.
@@ -187,7 +204,7 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
         core.store.events.emit(&Event::FlushBegin { keyspace: flush.keyspace.name().to_owned() });
     }
     let (mut unsynced, mut written) = (Vec::with_capacity(flushes.len()), FlatMap::new());
-    let outcome = write_side_by_side(core, flushes, &mut written);
+    let outcome = write_side_by_side(core, flushes, bundler, &mut written);
     for flush in &mut *flushes {
         let Some(Flushed { added, unsynced: tables, overwrites }) = written.remove(&flush.keyspace.id) else {
             continue;
@@ -215,6 +232,7 @@ fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
 fn write_side_by_side(
     core: &Core,
     flushes: &[KeyspaceFlush<'_>],
+    bundler: Option<&Bundler>,
     written: &mut FlatMap<KeyspaceId, Flushed>,
 ) -> Result<()> {
     let all_threads = core.committer.workers.flush_threads();
@@ -228,6 +246,7 @@ fn write_side_by_side(
         for flush in std::iter::from_fn(|| std_lock(&queue).next()) {
             let mut context = job_context(core, flush.keyspace, None);
             context.threads = threads_of(flush);
+            context.bundler = bundler.filter(|_| flush.is_small());
             if flush.keyspace.options.log && flush.sealed.iter().any(|sealed| sealed.last_unlogged.is_some())
             {
                 // Keep all deletes. A repair could find a put in the log, but not its delete.
@@ -325,9 +344,10 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
     }
     core.store.disk.note_fit();
     core.note_tables();
-    let tables: u64 = flushes.iter().map(|flush| flush.added.len() as u64).sum();
-    // One sync for each table, one for their directory and one for the MANIFEST.
-    core.store.metrics.write.fsyncs.add(tables + u64::from(tables > 0) + 1);
+    let files: BTreeSet<u64> =
+        flushes.iter().flat_map(|flush| &flush.added).map(|file| file.meta.file_number()).collect();
+    // One sync for each file, one for their directory and one for the MANIFEST.
+    core.store.metrics.write.fsyncs.add(files.len() as u64 + u64::from(!files.is_empty()) + 1);
     let sealed = flushes.iter().flat_map(|flush| &flush.sealed);
     core.committer.backpressure.remove_sealed_bytes(sealed.map(|sealed| sealed.mem.weight()).sum());
     keep_arena(core, flushes);

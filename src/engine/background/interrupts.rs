@@ -36,3 +36,16 @@ pub(super) fn is_urgent(core: &Core, keyspace: &KeyspaceState) -> bool {
 pub(super) fn go_on(step: Result<bool>) -> Result<bool> {
     if matches!(step, Err(Error::Busy { .. })) { Ok(true) } else { step }
 }
+
+/// Runs a compaction of `keyspace`, which returns whether there was any work. Hides the errors after which
+/// background work goes on.
+pub(super) fn tolerate(keyspace: &KeyspaceState, compact: impl FnOnce() -> Result<bool>) -> Result<bool> {
+    let damaged = keyspace.unreadable.count();
+    match go_on(compact()) {
+        // A damaged table was found. The next pick avoids it.
+        Err(_) if keyspace.unreadable.count() > damaged => Ok(true),
+        // The store is closing, or the keyspace was dropped.
+        Err(Error::Closed) => Ok(false),
+        done => done,
+    }
+}

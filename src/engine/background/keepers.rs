@@ -27,17 +27,17 @@ impl<'a> Keepers<'a> {
     }
 
     pub(super) fn keep(&self, table: &FileMeta) -> bool {
-        self.keep_file(table.number)
+        self.keep_table(table.number, table.file_number())
     }
 
-    fn keep_file(&self, number: u64) -> bool {
+    fn keep_table(&self, number: u64, file: u64) -> bool {
         let read = self.read.get_or_init(|| {
             let versions = self.core.kept_versions(self.keyspace);
             versions.iter().flat_map(|version| version.all_tables()).map(|table| table.number).collect()
         });
         self.core.locks.table_keepers.load(Ordering::SeqCst) > 0
             || read.contains(&number)
-            || self.core.store.env.is_linked(&self.core.caches.tables.path(number))
+            || self.core.store.env.is_linked(&self.core.caches.tables.file_path(file))
     }
 
     /// Whether the disk can afford what a compaction would not give back. One that frees more than that may
@@ -51,7 +51,7 @@ impl<'a> Keepers<'a> {
         }
         let mut kept: u64 =
             compaction.tables().filter(|table| self.keep(table)).map(|table| table.size).sum();
-        if compaction.moves.out_of.iter().any(|&number| self.keep_file(number)) {
+        if compaction.moves.out_of.iter().any(|&number| self.keep_table(number, number)) {
             kept += compaction.moved_bytes();
         }
         kept == 0 || fits(kept)

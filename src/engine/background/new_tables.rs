@@ -4,11 +4,11 @@
 use super::interrupts::is_urgent;
 use crate::compaction::{Between, JobContext, Panics};
 use crate::error::{Error, Result};
-use crate::fs::filename::FileName;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::{AddedFile, KeyspaceEdit, VersionEdit};
+use crate::manifest::{AddedFile, DataFile, KeyspaceEdit, VersionEdit};
 use crate::read::ReadPoint;
 use crate::store::{Core, ttl};
+use crate::tables::Bundler;
 use esker_table::ReadOptions;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +57,7 @@ pub(crate) fn job_context<'a>(
         between,
         threads: 1,
         is_thorough: false,
+        bundler: None,
         rate: Some((&core.compaction_rate, Box::new(|| is_urgent(core, keyspace)))),
     }
 }
@@ -65,6 +66,21 @@ pub(crate) fn job_context<'a>(
 pub(super) fn panics(core: &Core, keyspace: &KeyspaceState) -> Arc<Panics> {
     let (store, name) = (core.store.clone(), keyspace.name().to_owned());
     Arc::new(Panics::new(move |what| store.events.report(&format_args!("keyspace `{name}`: {what}"))))
+}
+
+/// Writes the tables that `bundler` has among these lists, and makes the names of the bundles durable.
+/// Returns their number. After an error, the files of all tables in the lists are removed.
+pub(super) fn write_bundles<'a>(
+    core: &Core,
+    bundler: &Bundler,
+    lists: impl Iterator<Item = &'a mut Vec<AddedFile>>,
+) -> Result<usize> {
+    let (mut added, (env, dir)) = (Vec::from_iter(lists.flatten()), (&*core.store.env, &*core.store.dir));
+    let places = added.iter_mut().map(|file| &mut **file).collect();
+    let written = bundler.write((env, dir), &core.store.versions, places).and_then(|bundles| {
+        env.sync_dir(dir).map(|()| bundles).map_err(|error| Error::io(dir, "sync", error))
+    });
+    core.note_failure(written.inspect_err(|_| discard(core, added.iter().map(|file| &**file))))
 }
 
 /// Records new tables in the MANIFEST, and shows them to readers. For each keyspace of `edit`, `flushed` has
@@ -77,7 +93,11 @@ pub(super) fn install(core: &Core, edit: VersionEdit, flushed: &[(&KeyspaceState
             core.keyspaces.agenda.mark(keyspace.id);
         }
     });
-    if let Err(Error::ReadOnly { .. }) = installed {
+    let was_refused = |error: &Error| {
+        matches!(error, Error::ReadOnly { .. })
+            || (error.is_shortage() && core.store.versions.check().is_ok())
+    };
+    if installed.as_ref().is_err_and(was_refused) {
         // The edit was refused before anything was written, so nothing will ever need the new tables.
         discard(core, added.iter());
     }
@@ -110,6 +130,6 @@ pub(super) fn forget_removed_tables(keyspace: &KeyspaceState) {
 pub(super) fn discard<'a>(core: &Core, added: impl Iterator<Item = &'a AddedFile>) {
     for file in added {
         // A file that cannot be removed now is removed at the next opening.
-        let _ = core.store.env.remove_file(&FileName::TableTmp(file.meta.number).path(&core.store.dir));
+        let _ = core.store.env.remove_file(&DataFile::of(&file.meta).temporary_name().path(&core.store.dir));
     }
 }

@@ -6,6 +6,7 @@
 
 use super::estimates::expects_runs;
 use super::interrupts;
+use super::rebundle::rebundle_all;
 use super::removed_log::leave_old_log;
 use super::room::run_within_space;
 use crate::compaction::{Choice, Pick, Reason, Region};
@@ -14,14 +15,17 @@ use crate::error::{Error, Result};
 use crate::fs::filename::{FileName, KEPT_LOG, LOST, UNSENT};
 use crate::key_file;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::{DataFile, FileMeta};
+use crate::manifest::FileMeta;
 use crate::record::{HEADER_LEN, peek_key};
 use crate::store::Core;
 use crate::sync::std_lock;
+use crate::tables::bundle;
 use crate::value_tables::Moves;
 use crate::workers::Lane;
+use esker_table::ByteSource;
 use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 /// See [`crate::Db::change_key`].
@@ -57,7 +61,7 @@ pub(crate) fn retire_keys(core: &Core) -> Result<()> {
         while interrupts::go_on(rewrite_next(core, &keyspace, current))? {}
         keyspace.claims.wait_for_running();
     }
-    core.remove_replaced();
+    rebundle_all(core)?;
     core.retention.lock().rewrite(&core.store)?;
     let needed = needed_keys(core)?;
     replace_keyring(core, |keyring| keyring.with_only(|id| id >= current || needed.contains(&id)))
@@ -110,12 +114,13 @@ fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
     // A file passes from one of these to the next, so this order misses none.
     let mut needed = BTreeSet::from_iter(core.store.keys().in_use());
     let replaced = versions.with_state(|state| {
-        needed.extend(state.files().map(|DataFile::Table(table)| table.key()));
-        state.obsolete.clone()
+        needed.extend(state.all_tables().map(|table| table.key()));
+        let with_dead_tables = state.bundles.sparse().map(|live| live.bundle.number);
+        Vec::from_iter(state.obsolete.iter().copied().chain(with_dead_tables))
     });
     for path in replaced.into_iter().map(|number| FileName::Table(number).path(dir)) {
         match env.open(&path) {
-            Ok(file) => _ = needed.insert(Keys::of_table(&*file, &path)?),
+            Ok(file) => needed.extend(keys_of_tables(&file, &path)?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(Error::io(&path, "open", error)),
         }
@@ -130,6 +135,16 @@ fn needed_keys(core: &Core) -> Result<BTreeSet<KeyId>> {
         }
     }
     Ok(needed)
+}
+
+/// The key of a table, or those of all tables in a bundle.
+fn keys_of_tables(file: &Arc<dyn ByteSource>, path: &Path) -> Result<Vec<KeyId>> {
+    let mut tables =
+        Vec::from_iter(bundle::list(&**file, path)?.into_iter().map(|place| place.bytes_in(file.clone())));
+    if tables.is_empty() {
+        tables.push(file.clone());
+    }
+    tables.iter().map(|table| Keys::of_table(&**table, path)).collect()
 }
 
 /// The unsent log of a backup may be plain, or have an old key. A running backup sends and removes it by
@@ -171,7 +186,7 @@ fn keys_of_lost_files(core: &Core) -> Result<Vec<KeyId>> {
         let header = header.map_err(|error| Error::io(&path, "read", error))?;
         match peek_key(&header, &path, core.store.keys()) {
             Some(id) => ids.push(id),
-            None => ids.push(Keys::of_table(&*file, &path)?),
+            None => ids.extend(keys_of_tables(&file, &path)?),
         }
     }
     ids.retain(|&id| id != PLAIN);

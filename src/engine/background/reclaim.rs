@@ -4,10 +4,12 @@
 use super::estimates::{dead_by_memtable, estimate_all};
 use super::fifo;
 use super::flush::{flush_keyspace, release_log};
+use super::interrupts::tolerate;
 use super::keepers::{Keepers, collect_freed};
 use super::pick_context::with_pick_context;
+use super::rebundle::rebundle_due;
 use super::room::run_within_space;
-use super::scheduler::{keep_limit, tolerate};
+use super::scheduler::keep_limit;
 use crate::compaction::picker::{Compaction, ForSpace};
 use crate::compaction::{self, Choice, Pick, PickContext};
 use crate::error::Result;
@@ -137,6 +139,7 @@ impl Attempt<'_> {
         if is_paused() {
             return Ok(false);
         }
+        while unless_full(rebundle_due(core))? {}
         let newest =
             |keyspace: &Arc<KeyspaceState>| keyspace.version().tables().map(|table| table.number).max();
         self.newest.set(self.keyspaces.iter().filter_map(newest).max().unwrap_or(0));

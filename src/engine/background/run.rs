@@ -12,9 +12,9 @@ use crate::event::{Event, span};
 use crate::hook::CompactionInfo;
 use crate::job::JobKind;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::{AddedFile, DataFile};
+use crate::manifest::{AddedFile, FileMeta};
 use crate::store::Core;
-use crate::tables::TableSlot;
+use crate::tables::{Bundler, TableSlot};
 use crate::workers::stand_in;
 use esker_table::SeqNo;
 use std::path::Path;
@@ -128,31 +128,47 @@ fn context_for<'a>(
     context
 }
 
-impl Job<'_> {
+impl<'a> Job<'a> {
+    /// A compaction that is too short to give way to anything, and whose tables go to `bundler`.
+    pub(super) fn small(
+        core: &'a Core,
+        keyspace: &'a KeyspaceState,
+        pick: &Pick,
+        bundler: &'a Bundler,
+    ) -> Job<'a> {
+        let context =
+            JobContext { bundler: Some(bundler), ..context_for(core, keyspace, pick, 1, &|| Ok(())) };
+        Job { core, keyspace, reason: pick.reason, context, outputs: Vec::new(), report: Report::default() }
+    }
+
     /// Runs one step, and installs its result. Returns the tables that it has written or moved.
     pub(super) fn install(&mut self, step: &Choice) -> Result<Vec<AddedFile>> {
-        let Job { core, keyspace, reason, .. } = *self;
-        let ended_before = self.ended_in(step);
-        let Done { edit, outputs, report, warning } = match compaction::run(&self.context, step) {
-            Err(error) if leave_out_unreadable(core, keyspace, step, reason, &error) => return Err(error),
-            done => core.note_failure(done)?,
-        };
-        warning.inspect(|what| core.store.events.report(what));
-        let could_drop_ended = self.context.snapshots.is_empty() && self.ended_in(step) == ended_before;
-        let is_at_bottom =
-            matches!(step, Choice::Compact(compaction) if compaction.below(&keyspace.version()).is_empty());
+        let Job { core, keyspace, .. } = *self;
+        let (Done { edit, outputs, report, .. }, could_drop_ended) = self.write(step)?;
         if !edit.removed.is_empty() {
             let _heirs = pass_credit_on(core, step, &outputs);
             replace_tables(core, keyspace, edit)?;
         }
-        if let Choice::Drop { .. } = step {
-            keyspace.estimates.note_drop();
-        }
-        self.note_survivors(step, &outputs, could_drop_ended && is_at_bottom);
+        self.note_survivors(step, &outputs, could_drop_ended);
         note_installed(core, &report, outputs.len());
         self.report.add(&report);
         self.outputs.extend_from_slice(&outputs);
         Ok(outputs)
+    }
+
+    /// Runs one step. Also returns whether it could drop the entries that the fold ends.
+    pub(super) fn write(&self, step: &Choice) -> Result<(Done, bool)> {
+        let Job { core, keyspace, reason, .. } = *self;
+        let ended_before = self.ended_in(step);
+        let done = match compaction::run(&self.context, step) {
+            Err(error) if leave_out_unreadable(core, keyspace, step, reason, &error) => return Err(error),
+            done => core.note_failure(done)?,
+        };
+        done.warning.as_ref().inspect(|what| core.store.events.report(what));
+        let could_drop_ended = self.context.snapshots.is_empty() && self.ended_in(step) == ended_before;
+        let is_at_bottom =
+            matches!(step, Choice::Compact(compaction) if compaction.below(&keyspace.version()).is_empty());
+        Ok((done, could_drop_ended && is_at_bottom))
     }
 
     /// The number of entries of the inputs that the fold drops at the bottom.
@@ -160,10 +176,15 @@ impl Job<'_> {
         step.tables().map(|table| self.keyspace.estimates.dead(table, &self.context.expired).ended).sum()
     }
 
+    /// Updates the estimates of dead space after a step.
+    ///
     /// After a compaction for space, no further one is scheduled for the droppable entries that remain. It
     /// has kept them although no snapshot needed them, so another would keep them too.
-    fn note_survivors(&self, step: &Choice, outputs: &[AddedFile], could_drop_ended: bool) {
+    pub(super) fn note_survivors(&self, step: &Choice, outputs: &[AddedFile], could_drop_ended: bool) {
         let Job { core, keyspace, .. } = *self;
+        if let Choice::Drop { .. } = step {
+            keyspace.estimates.note_drop();
+        }
         let is_held_back = |&oldest: &SeqNo| step.tables().any(|table| table.max_seqno > oldest);
         if let (Reason::Idle | Reason::FullDisk, Choice::Compact(compaction)) = (self.reason, step)
             && compaction.cuts.borders.is_empty()
@@ -177,7 +198,7 @@ impl Job<'_> {
     }
 }
 
-fn tell_begun<'a>(core: &'a Core, keyspace: &KeyspaceState, pick: &Pick) -> ToldJob<'a> {
+pub(super) fn tell_begun<'a>(core: &'a Core, keyspace: &KeyspaceState, pick: &Pick) -> ToldJob<'a> {
     core.store.events.emit(&Event::CompactionBegin {
         keyspace: keyspace.name().to_owned(),
         output_level: pick.choice.output_level(),
@@ -286,20 +307,18 @@ fn leave_out_unreadable(
     reason: Reason,
     error: &Error,
 ) -> bool {
-    let is_at = |number: u64, path: Option<&Path>| Some(&*core.caches.tables.path(number)) == path;
+    let is_at = |table: &FileMeta, path: Option<&Path>| Some(&*core.caches.tables.name(table)) == path;
     let unread =
         if let Error::Unsupported { path, .. } = error { Some(&**path) } else { error.damaged_table() };
-    let attached = choice.tables().find(|table| !table.own && is_at(table.number, unread));
-    let mut read = choice.tables().flat_map(|table| table.pointers.tables().chain([table.number]));
-    let damaged = read
-        .find(|&number| is_at(number, error.damaged_table()))
-        .filter(|_| keyspace.options().keep_unreadable || reason == Reason::Rescue);
-    let Some(number) = damaged.or(attached.map(|table| table.number)) else { return false };
-    for DataFile::Table(meta) in keyspace.version().files() {
-        if Some(meta.number) == damaged {
-            meta.guard.mark_damaged();
-        }
-    }
+    let attached = choice.tables().find(|table| !table.own && is_at(table, unread));
+    let version = keyspace.version();
+    let value_tables = choice.tables().flat_map(|table| table.pointers.tables());
+    let value_tables = value_tables.filter_map(|number| Some(&version.values.get(&number)?.meta));
+    let damaged = (choice.tables().chain(value_tables))
+        .find(|table| is_at(table, error.damaged_table()))
+        .filter(|_| keyspace.options().keep_unreadable || reason == Reason::Rescue)
+        .inspect(|table| table.guard.mark_damaged());
+    let Some(number) = damaged.or(attached).map(|table| table.number) else { return false };
     keyspace.unreadable.add(number, error);
     core.store.events.report(error);
     true

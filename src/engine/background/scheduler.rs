@@ -2,12 +2,15 @@
 //! score wins.
 
 use super::estimates::expects_runs;
+use super::interrupts::tolerate;
 use super::pick_context::with_pick_context;
 use super::replace_damaged::replace_damaged;
 use super::room::run_within_space;
-use super::{fifo, interrupts, outdated};
+use super::space::is_fifo;
+use super::together::run_together;
+use super::{fifo, outdated};
 use crate::compaction::{self, Choice, Pick, PickContext, Reason, Region};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::keyspaces::KeyspaceState;
 use crate::sorted::sort_by;
 use crate::store::Core;
@@ -18,6 +21,11 @@ use std::sync::Arc;
 /// `compact_once` compacts one keyspace after another until the input tables total this many bytes. Only then
 /// does it rank the keyspaces by urgency again.
 const SMALL_JOBS: u64 = 1 << 20;
+
+/// The compactions of keyspaces with at most `SMALL_KEYSPACE` bytes share their syncs, up to `MAX_TOGETHER`
+/// of them.
+const SMALL_KEYSPACE: u64 = 64 << 10;
+const MAX_TOGETHER: usize = 64;
 
 /// What a keyspace proposes.
 enum Work {
@@ -75,6 +83,9 @@ pub(crate) fn compact_once(core: &Core, caller: Caller, keyspaces: &[Arc<Keyspac
     sort_by(&mut ranked, |a, b| b.0.total_cmp(&a.0));
     // A proposal stays on the agenda until a round finds it gone.
     ranked.iter().for_each(|(_, keyspace)| core.keyspaces.agenda.mark(keyspace.id));
+    if scheduler.run_small(ranked.iter().map(|&(_, keyspace)| keyspace))? {
+        return Ok(true);
+    }
     let mut done = 0;
     for (score, keyspace) in ranked {
         if done >= SMALL_JOBS || (done > 0 && score == 0.0) {
@@ -160,6 +171,44 @@ impl Scheduler<'_> {
         } else {
             most.min(self.core.committer.workers.cores_for_compactions())
         }
+    }
+
+    /// If the most urgent of the `ranked` keyspaces is small, compacts it together with other small ones.
+    /// Returns whether it has.
+    fn run_small<'k>(&self, ranked: impl Iterator<Item = &'k Arc<KeyspaceState>>) -> Result<bool> {
+        let (core, mut ranked) = (self.core, ranked.peekable());
+        let is_small = |keyspace: &&Arc<KeyspaceState>| {
+            keyspace.version().bytes() <= SMALL_KEYSPACE && !is_fifo(keyspace)
+        };
+        let has_room = || {
+            core.space().is_none_or(|space| {
+                !space.is_full && space.is_enough_for(SMALL_KEYSPACE * MAX_TOGETHER as u64)
+            })
+        };
+        // No claim may be held during a sleep for a rate limit.
+        let may_bundle = core.settings.bundles(core.keyspaces.len()) && core.compaction_rate.get().is_none();
+        let survey = core.survey();
+        if !may_bundle || !ranked.peek().is_some_and(is_small) || !has_room() {
+            return Ok(false);
+        }
+        let claim = |keyspace: &'k Arc<KeyspaceState>| {
+            let (claim, pick) =
+                keyspace.claims.try_claim(|running| match self.propose(keyspace, running)? {
+                    Work::Compact(pick)
+                        if running.is_empty() && is_small(&keyspace) && pick.reason != Reason::Outdated =>
+                    {
+                        Some((Region::ALL, pick))
+                    }
+                    _ => None,
+                })?;
+            Some((claim, (&**keyspace, pick)))
+        };
+        let Some(first) = ranked.next().and_then(claim) else { return Ok(false) };
+        let others = ranked.filter(is_small).filter_map(claim);
+        let (_claims, picks): (Vec<_>, Vec<_>) = [first].into_iter().chain(others).take(MAX_TOGETHER).unzip();
+        drop(survey);
+        let _taken = core.committer.workers.take(Lane::Deeper, 1, self.expects_runs);
+        run_together(core, picks)
     }
 
     /// Claims and does what a keyspace proposes now. Returns the size of the work in bytes, which is 0 only
@@ -261,17 +310,4 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
     }
     core.remove_obsolete();
     Ok(true)
-}
-
-/// Runs a compaction of `keyspace`, which returns whether there was any work. Hides the errors after which
-/// background work goes on.
-pub(super) fn tolerate(keyspace: &KeyspaceState, compact: impl FnOnce() -> Result<bool>) -> Result<bool> {
-    let damaged = keyspace.unreadable.count();
-    match interrupts::go_on(compact()) {
-        // A damaged table was found. The next pick avoids it.
-        Err(_) if keyspace.unreadable.count() > damaged => Ok(true),
-        // The store is closing, or the keyspace was dropped.
-        Err(Error::Closed) => Ok(false),
-        done => done,
-    }
 }

@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs::is_of_damage;
 use crate::keyspaces::KeyspaceState;
-use crate::manifest::{DataFile, FileMeta, VersionEdit};
+use crate::manifest::{FileMeta, VersionEdit};
 use crate::metrics;
 use crate::scrub::{Listed, PacedFile, Pass, Queue};
 use crate::sorted::sort_by_key;
@@ -107,7 +107,7 @@ fn tables_left(core: &Core, requests: u64) -> Option<Vec<Listed>> {
 fn live_tables(core: &Core) -> Vec<Listed> {
     let (_survey, mut tables) = (core.survey(), Vec::new());
     for keyspace in core.all_keyspaces() {
-        for DataFile::Table(meta) in keyspace.version().files() {
+        for meta in keyspace.version().all_tables() {
             metrics::step();
             tables.push(Listed::new(keyspace.id, meta));
         }
@@ -147,7 +147,7 @@ fn verify(core: &Core, table: &Target, requests: u64) -> Result<()> {
     let (format, checksum) = (core.formats.by_id(meta.format), meta.checksum);
     let file = core.caches.tables.open_direct(&meta)?;
     let file = Arc::new(PacedFile::new(file, &meta.guard, core.scrubber.clone(), requests));
-    let path = core.caches.tables.path(table.number);
+    let path = core.caches.tables.name(&meta);
     // This is the first read of the step, so it does not wait.
     let plain = core.store.keys().open_table(file.clone(), &path, meta.key_source.as_ref());
     drop((meta, survey));
@@ -177,6 +177,9 @@ fn spares_file(error: &Error) -> bool {
 fn note_damage(core: &Core, table: &Target, damage: &Error) -> Result<()> {
     let Target { keyspace, number, .. } = table;
     let is_known = keyspace.unreadable.has(*number);
+    let name = table
+        .meta()
+        .map_or_else(|| core.caches.tables.file_path(*number), |meta| core.caches.tables.name(&meta));
     let rescued = is_rescued(core, table);
     let is_mended = matches!(rescued, Ok(true));
     if let Some(meta) = table.meta() {
@@ -187,7 +190,7 @@ fn note_damage(core: &Core, table: &Target, damage: &Error) -> Result<()> {
         save_scrubbing(core);
     }
     if is_mended || !is_known {
-        report(core, core.caches.tables.path(*number), damage, is_mended);
+        report(core, name, damage, is_mended);
     }
     rescued.map(drop)
 }

@@ -4,6 +4,7 @@ use super::estimates::{estimate_idle, expects_runs};
 use super::flush::flush_pending;
 use super::prefix_filters::build_prefix_filters;
 use super::purge::{is_purged, purge_due};
+use super::rebundle::rebundle_due;
 use super::reclaim::{drop_dead_tables, reclaim_wanted};
 use super::removed_log::save_removed_log;
 use super::scheduler::{Caller, compact_once};
@@ -99,8 +100,9 @@ fn compact_step(core: &Core, caller: Caller, reach: Reach) -> Result<bool> {
         // Some purge may always be due, so a compaction follows in the same step.
         let has_purged = purge_due(core, &keyspaces);
         let has_filtered = build_prefix_filters(core);
+        let has_rebundled = rebundle_due(core)?;
         let has_worked = compact_once(core, caller, &keyspaces)? || estimate_idle(core, &keyspaces);
-        if has_worked || has_purged || has_filtered {
+        if has_worked || has_purged || has_filtered || has_rebundled {
             return Ok(true);
         }
     }

@@ -72,7 +72,7 @@ use crate::Result;
 use crate::fs::Env;
 use crate::manifest::{AddedFile, Ages, KeyspaceEdit, KeyspaceId, KeyspaceRecord, Stamp, VersionSet};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
-use crate::tables::{FormatRegistry, NewFiles, TableCache};
+use crate::tables::{Bundler, FormatRegistry, NewFiles, TableCache};
 use crate::value_tables::{NewValues, OldValues, ValueTables, value_compression};
 use esker_table::{SeqNo, TableFormat};
 use std::path::Path;
@@ -120,6 +120,8 @@ pub(crate) struct JobContext<'a> {
     pub(crate) rate: Option<(&'a RateLimit, Box<IsUrgent<'a>>)>,
     /// Whether to apply all operands that can be applied, whatever that costs.
     pub(crate) is_thorough: bool,
+    /// If set, it gets the new tables of the levels. They have no file until the caller lets it write them.
+    pub(crate) bundler: Option<&'a Bundler>,
 }
 
 /// See [`JobContext::rate`].
@@ -134,6 +136,7 @@ impl JobContext<'_> {
         let mut files = NewFiles::new(self.env, self.dir, self.set, self.now_millis, self.tables.origin());
         files.wants_huge_pages =
             self.has_large_buffers && !self.set.keys.is_encrypted() && !self.tables.read_mode().is_pread();
+        files.bundler = self.bundler;
         files
     }
 

@@ -351,7 +351,7 @@ impl<'a> Outputs<'a> {
     fn open(&mut self) -> Result<&mut TableInProgress<'a>> {
         let context = self.context;
         if self.current.is_none() {
-            let table = self.files.create(&*self.format, &context.write_options(self.level))?;
+            let table = self.files.create_for_level(&*self.format, &context.write_options(self.level))?;
             let factory = context.options.collector.as_ref();
             let collector =
                 factory.and_then(|by| context.panics.call("the collector", None, || by.collector()));

@@ -195,7 +195,7 @@ impl Trim {
         AddedFile { level, meta, .. }: &AddedFile,
         mut value_of: impl FnMut(&[u8], SeqNo, ValuePlace) -> Result<Slice>,
     ) -> Result<Measured> {
-        let failed = |error| Error::table(&context.tables.path(meta.number), error);
+        let failed = |error| Error::table(&context.tables.name(meta), error);
         let format = context.format_for(*level, || meta.half_expired_at.is_some())?;
         let mut writer =
             format.writer(Box::new(std::io::sink()), &context.write_options(*level)).map_err(failed)?;

@@ -95,13 +95,21 @@ pub(crate) struct FinishedFile {
 
 impl TableOutput {
     pub(crate) fn create(env: &dyn Env, path: &Path, keys: &Keys) -> io::Result<TableOutput> {
+        TableOutput::new(keys, || env.create(path))
+    }
+
+    /// The same in the file that `create` makes.
+    pub(crate) fn new(
+        keys: &Keys,
+        create: impl FnOnce() -> io::Result<Box<dyn WritableFile>>,
+    ) -> io::Result<TableOutput> {
         let encrypting = keys.for_new_file()?.map(|key| {
             let key_source = KeySource { key: key.id, salt: key.salt, _in_use: Some(key.in_use.clone()) };
             let cipher = key.derive(&key_source.context());
             let footer = key_source.footer(&cipher);
             (PageWriter::new(cipher), key_source, footer)
         });
-        Ok(TableOutput { file: env.create(path)?, encrypting, checksum: TableChecksum::default() })
+        Ok(TableOutput { file: create()?, encrypting, checksum: TableChecksum::default() })
     }
 
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {

@@ -22,6 +22,7 @@ mod unreadable_tables;
 pub(crate) use activity::Activity;
 #[cfg(all(test, not(loom)))]
 pub(crate) use backlog::Backlog;
+pub(crate) use claims::Claim;
 pub(crate) use estimates::Estimate;
 pub(crate) use map::{KeyspaceMap, Keyspaces};
 pub(crate) use min_end::len_after;

@@ -85,6 +85,13 @@ impl Builder {
         self
     }
 
+    /// The small tables of at least so many keyspaces share a file. With `usize::MAX`, each new table has a
+    /// file of its own, named by its number. Default 16.
+    pub fn bundles_from(mut self, keyspaces: usize) -> Self {
+        self.settings.bundles_from = keyspaces;
+        self
+    }
+
     /// Whether a store may be created in a directory that holds other files. That of another engine is
     /// refused all the same, and `lost+found` is always allowed. Default false, which catches a mistyped
     /// path.

@@ -24,6 +24,11 @@ impl Db {
         KeptFiles(self.clone())
     }
 
+    /// How many files hold the live tables. Small tables may [share](crate::Builder::bundles_from) one.
+    pub fn table_files(&self) -> u64 {
+        self.core().store.versions.with_state(|state| state.files().count() as u64)
+    }
+
     /// Removes the files of replaced and dropped tables now, instead of in the background. Those that a
     /// reader or [`keep_files`](Db::keep_files) holds stay. Does nothing if the store takes no writes.
     pub fn remove_unused_tables(&self) {

@@ -14,7 +14,7 @@ use std::time::Duration;
 impl Keyspace {
     /// Like [`compact`](Keyspace::compact), but asks `goes_on` before each step, and returns once that says
     /// no. The steps so far stay done. [`pause_compaction`](Keyspace::pause_compaction) ends the running step
-    /// early.
+    /// early. Replaced tables stay in their bundles until background work frees them.
     ///
     /// # Errors
     /// Those of [`compact`](Keyspace::compact).

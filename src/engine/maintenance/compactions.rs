@@ -3,7 +3,7 @@
 use crate::api::{Db, Keyspace};
 use crate::background;
 use crate::error::{Error, Result};
-use crate::read::KeyRange;
+use crate::read::{Bounds, KeyRange};
 use crate::space::Work;
 use crate::sync::std_try_lock;
 use std::time::{Duration, Instant};
@@ -41,6 +41,9 @@ impl Keyspace {
     /// last level stays as it is if it has nothing to drop, was written with the present options, and the
     /// keyspace has neither a filter nor a fold.
     ///
+    /// Small keyspaces share files. Each such file that has a replaced table is copied without it, whichever
+    /// keyspace that was of.
+    ///
     /// [Long values](crate#long-values) of the range may lie in many value tables. Each of them that has a
     /// dead value is rewritten whole. So is each that was a segment of the log, if it holds anything besides
     /// its live long values, and if its smallest and largest key enclose a part of the range. With random
@@ -74,9 +77,15 @@ impl Keyspace {
         range: impl KeyRange,
         mut progress: impl FnMut(u64, u64),
     ) -> Result<()> {
+        self.compact_tables(&range.bounds(), &mut progress)?;
+        background::rebundle_all(self.core())
+    }
+
+    /// The same, but the replaced tables stay in their bundles.
+    fn compact_tables(&self, bounds: &Bounds, progress: &mut dyn FnMut(u64, u64)) -> Result<()> {
         self.check_open()?;
         background::flush_keyspace(self.core(), &self.state)?;
-        background::compact_range(self.core(), &self.state, &range.bounds(), &mut |done, all| {
+        background::compact_range(self.core(), &self.state, bounds, &mut |done, all| {
             progress(done, all);
             true
         })
@@ -170,7 +179,8 @@ impl Db {
     /// # Errors
     /// Those of [`Keyspace::compact`].
     pub fn compact_all(&self) -> Result<()> {
-        self.for_each_keyspace(|keyspace| keyspace.compact(..))
+        self.for_each_keyspace(|keyspace| keyspace.compact_tables(&Bounds::all(), &mut |_, _| {}))?;
+        background::rebundle_all(self.core())
     }
 
     /// Helps with the flushes and compactions that are due, until none is due or running. That includes those

@@ -292,6 +292,9 @@ impl std::fmt::Display for AddedFile {
         for (table, bytes) in m.pointers.shares() {
             write!(f, ", {bytes} bytes in value table {table}")?;
         }
+        if let Some(bundled) = &m.bundled {
+            write!(f, ", at {} in bundle {}", bundled.offset, bundled.bundle.number)?;
+        }
         if let Some(seqno) = m.seqno_override {
             write!(f, ", every entry counts as {seqno}")?;
         }

@@ -7,7 +7,7 @@
 
 use super::ages::{AgeSample, Ages};
 use super::edit::{AddedFile, ClosedWal, KeyspaceEdit, KeyspaceRecord, VersionEdit};
-use super::file_meta::{FileGuard, FileMeta, Reclaim};
+use super::file_meta::{Bundled, FileGuard, FileMeta, Reclaim};
 use super::pointers::Pointers;
 use crate::encryption::KeySource;
 use esker_table::codec::varint::{self, Reader};
@@ -82,6 +82,7 @@ mod file_tag {
     pub(super) const VALUE_BYTES: u64 = 20;
     pub(super) const KEY_SOURCE: u64 = 21;
     pub(super) const CHECKSUM: u64 = 22;
+    pub(super) const BUNDLED: u64 = 23;
 }
 
 /// Why bytes are not a valid edit.
@@ -336,6 +337,9 @@ fn encode_file(meta: &FileMeta, out: &mut Vec<u8>) {
         put_bytes(out, file_tag::KEY_SOURCE, &key_source.encode());
     }
     put_number(out, file_tag::CHECKSUM, meta.checksum);
+    if let Some(Bundled { bundle, offset }) = &meta.bundled {
+        put_numbers(out, file_tag::BUNDLED, [bundle.number, bundle.len, bundle.created_millis, *offset]);
+    }
     put_flag(out, file_tag::FOREIGN, !meta.own);
     let mut value = Vec::new();
     for tombstone in &meta.kept_tombstones {
@@ -396,6 +400,9 @@ fn decode_file(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<FileMeta, DecodeE
                 fields.once(&mut f.key_source, KeySource::decode(value).ok_or_else(|| fields.cut_off())?)?
             }
             file_tag::CHECKSUM => fields.once(&mut f.checksum, number(value)?)?,
+            file_tag::BUNDLED => {
+                fields.once(&mut f.bundled, bundled(value, reclaim).ok_or_else(|| fields.cut_off())?)?
+            }
             file_tag::FOREIGN => fields.flag(&mut f.own, false, value)?,
             file_tag::KEPT_TOMBSTONE => {
                 f.kept_tombstones.push(tombstone(value).ok_or_else(|| fields.cut_off())?);
@@ -410,6 +417,11 @@ fn decode_file(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<FileMeta, DecodeE
     }
     fields.require(REQUIRED_OF_FILES)?;
     Ok(FileMeta { guard: guard(f.number), ..f })
+}
+
+fn bundled(value: &[u8], reclaim: &Arc<Reclaim>) -> Option<Bundled> {
+    let [number, len, created_millis, offset] = varints(value)?.try_into().ok()?;
+    Some(Bundled { bundle: reclaim.bundle(number, len, created_millis), offset })
 }
 
 fn tombstone(value: &[u8]) -> Option<RangeTombstone> {

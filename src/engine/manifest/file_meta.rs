@@ -1,20 +1,22 @@
-//! [`FileMeta`]: the MANIFEST's record of a table. [`Reclaim`]: collects the numbers of tables that nobody
-//! needs any more.
+//! [`FileMeta`]: the MANIFEST's record of a table. [`Bundle`]: a file of many tables. [`Reclaim`]: collects
+//! the numbers of files that nobody needs any more.
 
 use super::pointers::Pointers;
 use crate::encryption::{KeyId, KeySource, PLAIN};
 use crate::expiry::ExpiryTally;
+use crate::fs::filename::FileName;
 use esker_table::codec::varint::Reader;
 use esker_table::key::compare_bytes;
 use esker_table::{FormatId, Properties, RangeTombstone, SeqNo};
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 /// A table as the MANIFEST records it.
 #[derive(Clone, Debug)]
 pub(crate) struct FileMeta {
-    /// The number in the file's name.
+    /// The number in the name of its file, unless it is `bundled`.
     pub(crate) number: u64,
     /// The table format of the file.
     pub(crate) format: FormatId,
@@ -59,6 +61,9 @@ pub(crate) struct FileMeta {
     /// The path of a file that is not in the store's directory. Only assembled stores have such tables. Not
     /// recorded.
     pub(crate) outside: Option<Arc<Path>>,
+    /// Set if the table has no file of its own. What the other fields say of its file then holds for its part
+    /// of the bundle.
+    pub(crate) bundled: Option<Bundled>,
     /// Range tombstones that the table format could not store.
     pub(crate) kept_tombstones: Vec<RangeTombstone>,
     /// Collected properties (name and bytes) that the table format could not store.
@@ -66,6 +71,37 @@ pub(crate) struct FileMeta {
     /// Adds the file's number to [`Reclaim`] when the file is obsolete and unreferenced. A file that moves
     /// between levels keeps its guard.
     pub(crate) guard: Arc<FileGuard>,
+}
+
+/// A file that holds small tables of many keyspaces, so that they need no file and no sync each. It is named
+/// like a table, and is obsolete once all of its tables are.
+#[derive(Debug)]
+pub(crate) struct Bundle {
+    pub(crate) number: u64,
+    /// The length of the file in bytes.
+    pub(crate) len: u64,
+    /// When it was written, in milliseconds since 1970.
+    pub(crate) created_millis: u64,
+    pub(crate) guard: Arc<FileGuard>,
+}
+
+impl Bundle {
+    /// So many bytes come before each table, and after the last.
+    pub(crate) const HEADER_LEN: u64 = 32;
+}
+
+/// Where a table lies in a bundle.
+#[derive(Clone, Debug)]
+pub(crate) struct Bundled {
+    pub(crate) bundle: Arc<Bundle>,
+    pub(crate) offset: u64,
+}
+
+/// What messages call a table in the bundle at `path`. Their offsets count from the start of the table.
+pub(crate) fn name_in_bundle(path: &Path, table: u64) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(format!("#{table}"));
+    name.into()
 }
 
 /// The name of the table property that lets a repair restore [`FileMeta::value_bytes`].
@@ -113,10 +149,26 @@ impl FileMeta {
             key_source: None,
             checksum: None,
             outside: None,
+            bundled: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
             guard,
         }
+    }
+
+    pub(crate) fn bundle(&self) -> Option<&Arc<Bundle>> {
+        self.bundled.as_ref().map(|bundled| &bundled.bundle)
+    }
+
+    /// The number of the file that holds the table.
+    pub(crate) fn file_number(&self) -> u64 {
+        self.bundle().map_or(self.number, |bundle| bundle.number)
+    }
+
+    /// What messages call the table: its path, unless it is [in a bundle](name_in_bundle).
+    pub(crate) fn name_in(&self, dir: &Path) -> PathBuf {
+        let path = FileName::Table(self.file_number()).path(dir);
+        if self.bundled.is_some() { name_in_bundle(&path, self.number) } else { path }
     }
 
     /// The data key of the file.
@@ -188,9 +240,21 @@ impl FileMeta {
 #[derive(Debug, Default)]
 pub(crate) struct Reclaim {
     numbers: Mutex<Vec<u64>>,
+    /// The bundles that were read from the MANIFEST.
+    bundles: Mutex<BTreeMap<u64, Weak<Bundle>>>,
 }
 
 impl Reclaim {
+    /// The bundle that the record of a table describes. All of its tables get the same one, with one guard.
+    pub(super) fn bundle(self: &Arc<Self>, number: u64, len: u64, created_millis: u64) -> Arc<Bundle> {
+        let bundles = &mut *crate::sync::std_lock(&self.bundles);
+        let new =
+            || Arc::new(Bundle { number, len, created_millis, guard: FileGuard::new(number, self.clone()) });
+        let bundle = bundles.get(&number).and_then(Weak::upgrade).unwrap_or_else(new);
+        bundles.insert(number, Arc::downgrade(&bundle));
+        bundle
+    }
+
     /// Removes and returns all file numbers.
     pub(crate) fn take(&self) -> Vec<u64> {
         let _forks = crate::fork::hold_off();
@@ -287,6 +351,7 @@ pub(super) mod tests {
             key_source: None,
             checksum: None,
             outside: None,
+            bundled: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
             guard: FileGuard::new(number, Arc::clone(reclaim)),

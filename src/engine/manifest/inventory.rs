@@ -50,14 +50,18 @@ impl Inventory<'_> {
         state: &StoreState,
         may_lose: MayLoseTables<'_>,
     ) -> Result<Vec<LostTable>> {
-        let mut lost = Vec::new();
+        let (mut lost, mut whole) = (Vec::new(), BTreeSet::new());
         for (&id, keyspace) in &state.keyspaces {
-            for file in keyspace.version.files() {
+            for table in keyspace.version.all_tables() {
+                let file = DataFile::of(table);
+                if whole.contains(&file.number()) {
+                    continue;
+                }
                 match check_len(self.env, self.dir, file.name_among(self.names), file) {
                     Err(error) if error.is_corruption() && may_lose(&keyspace.record) => {
-                        lost.push(LostTable { keyspace: id, number: file.number(), error });
+                        lost.push(LostTable { keyspace: id, number: table.number, error });
                     }
-                    checked => checked?,
+                    checked => whole.extend(checked.map(|()| table.bundle().map(|bundle| bundle.number))?),
                 }
             }
         }

@@ -172,7 +172,8 @@ impl Manifest {
             synced,
             snapshot_end,
         };
-        manifest.open_files(env).ok()?.then_some(manifest)
+        manifest.open_files(env).ok()?;
+        manifest.has_open_files().then_some(manifest)
     }
 
     /// Gives the descriptors back, until the files are [opened](Manifest::open_files) again.
@@ -185,14 +186,18 @@ impl Manifest {
         env.reopen(&self.path, self.len, false).is_ok()
     }
 
-    /// Opens the files, unless they are open. Returns `false` if they are not as they were left, so that a new
-    /// MANIFEST must take their place.
+    pub(super) fn has_open_files(&self) -> bool {
+        self.files.is_some()
+    }
+
+    /// Opens the files. They stay closed if they are not as they were left, so that a new MANIFEST must take
+    /// their place.
     ///
     /// # Errors
     /// A [shortage](Error::is_shortage).
-    pub(super) fn open_files(&mut self, env: &dyn Env) -> Result<bool> {
-        if self.files.is_some() {
-            return Ok(true);
+    pub(super) fn open_files(&mut self, env: &dyn Env) -> Result<()> {
+        if self.has_open_files() {
+            return Ok(());
         }
         let reopen = |path: &Path, len: u64| {
             let file = env
@@ -205,7 +210,7 @@ impl Manifest {
         };
         let (manifest, mirror) = (reopen(&self.path, self.len)?, reopen(&self.mirror_path, self.synced)?);
         self.files = manifest.zip(mirror).map(|(manifest, mirror)| Files { manifest, mirror });
-        Ok(self.files.is_some())
+        Ok(())
     }
 
     /// Creates both files, and writes the header.

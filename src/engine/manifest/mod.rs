@@ -6,15 +6,16 @@
 //!    ├─ Manifest     the log on disk, with one VersionEdit in each record; CURRENT names it; it has a mirror
 //!    ├─ StoreState   the result of all edits: keyspaces, numbers, obsolete files
 //!    │   ├─ Version  the levels of one keyspace, immutable; readers pin it
-//!    │   │   ├─ DataFile               each file that it needs
 //!    │   │   ├─ ValueTable             a table of long values, which tables in the levels point into
 //!    │   │   └─ FileMeta, FileGuard    a table; its file is removed after the last version that names it is gone
+//!    │   ├─ DataFile each file that the versions need: a table, or a Bundle of small tables
 //!    │   └─ Ages     how old the keyspace's entries are
 //!    └─ Reclaim      the numbers of files that nobody needs any more
 //! ```
 #![doc = include_str!("FORMAT.md")]
 
 mod ages;
+mod bundles;
 mod bypassed;
 mod data_file;
 mod edit;
@@ -34,11 +35,12 @@ mod value_table;
 mod version;
 
 pub(crate) use ages::{AgeSample, Ages};
+pub(crate) use bundles::LiveBundle;
 pub(crate) use bypassed::Bypassed;
 pub(crate) use data_file::DataFile;
 pub(crate) use edit::{AddedFile, ClosedWal, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 pub(crate) use encoding::DecodeError;
-pub(crate) use file_meta::{FileGuard, FileMeta};
+pub(crate) use file_meta::{Bundle, Bundled, FileGuard, FileMeta, name_in_bundle};
 pub(crate) use footprint::Footprint;
 #[cfg(test)]
 pub(crate) use log::encode_current;

@@ -13,12 +13,14 @@ pub(super) struct Replayed {
     /// The tables of each changed keyspace, by number. Includes value tables that nothing points into any
     /// more.
     tables: BTreeMap<KeyspaceId, BTreeMap<u64, AddedFile>>,
+    /// The bundles that tables have left.
+    left_bundles: BTreeSet<u64>,
 }
 
 impl Replayed {
     /// Continues from the result of earlier edits.
     pub(super) fn after(state: StoreState) -> Replayed {
-        Replayed { state, tables: BTreeMap::new() }
+        Replayed { state, tables: BTreeMap::new(), left_bundles: BTreeSet::new() }
     }
 
     pub(super) fn apply(&mut self, mut edit: VersionEdit) -> Result<(), String> {
@@ -30,12 +32,15 @@ impl Replayed {
             }
             let id = keyspace.id;
             let tables = self.tables.entry(id).or_insert_with(|| self.state.take_tables(id));
+            let mut leave =
+                |table: &AddedFile| self.left_bundles.extend(table.meta.bundle().map(|bundle| bundle.number));
             if keyspace.dropped {
+                tables.values().for_each(leave);
                 gone.extend(take(tables).into_keys());
                 continue;
             }
             for (level, number) in take(&mut keyspace.removed) {
-                if tables.remove(&number).is_none_or(|table| table.level != level) {
+                if tables.remove(&number).inspect(&mut leave).is_none_or(|table| table.level != level) {
                     return Err(format!(
                         "keyspace {id}: table {number} is removed from level {level}, where it is not"
                     ));
@@ -67,6 +72,8 @@ impl Replayed {
             edit.keyspaces.push(KeyspaceEdit { id, added, ..KeyspaceEdit::default() });
         }
         self.state.apply(&edit)?;
+        self.left_bundles.retain(|&number| !self.state.is_live(number));
+        self.state.obsolete.append(&mut self.left_bundles);
         Ok(self.state)
     }
 }

@@ -235,7 +235,7 @@ impl VersionSet {
         may_lose: MayLoseTables<'_>,
     ) -> Result<(VersionSet, LoadReport)> {
         // An authentic MANIFEST from before the store was wholly encrypted would vouch for forged tables.
-        if !keys.allow_plain() && loaded.state.files().any(|DataFile::Table(table)| table.key() == PLAIN) {
+        if !keys.allow_plain() && loaded.state.all_tables().any(|table| table.key() == PLAIN) {
             let what = "it names a table that is not encrypted, so somebody has put back an old MANIFEST; restore a backup";
             return Err(Error::corruption(&loaded.path, 0, what));
         }
@@ -362,9 +362,9 @@ impl VersionSet {
     /// # Errors
     /// `ReadOnly` or `Closed` if the set accepts no edits. `Invalid` if the edit breaks an invariant.
     /// `MissingFile` or `Corruption` if an added table is missing or has a wrong length, `Io` if that could
-    /// not be checked. In these cases nothing has happened. `Io` if writing failed, or `Invalid` if the edit
-    /// is too long for a record. All later calls then return `ReadOnly`, unless
-    /// [`resume`](VersionSet::resume) succeeds.
+    /// not be checked, or the MANIFEST not opened. In these cases nothing has happened. `Io` if writing
+    /// failed, or `Invalid` if the edit is too long for a record. All later calls then return `ReadOnly`,
+    /// unless [`resume`](VersionSet::resume) succeeds.
     pub(crate) fn log_and_apply(
         &self,
         edit: VersionEdit,
@@ -383,15 +383,24 @@ impl VersionSet {
         let (checked, new_tables) = {
             let state = std_lock(&self.state);
             let checked = state.check(&edit).map_err(|what| Error::invalid("version edit", what))?;
-            let new = edit.added().map(|a| &a.meta).filter(|m| !state.is_live(m.number)).cloned();
-            (checked, new.collect::<Vec<_>>())
+            // One table stands for all of its bundle.
+            let mut seen = BTreeSet::new();
+            let new = edit
+                .added()
+                .map(|a| &a.meta)
+                .filter(|m| !state.is_live(m.file_number()) && seen.insert(m.file_number()));
+            (checked, new.cloned().collect::<Vec<_>>())
         };
         let mut unpublished = Vec::new();
-        for file in new_tables.iter().map(DataFile::Table) {
+        for file in new_tables.iter().map(DataFile::of) {
             match check_len(&*self.env, &self.dir, file.temporary_name(), file) {
                 Err(Error::MissingFile { .. }) => check_len(&*self.env, &self.dir, file.name(), file)?,
                 found => found.map(|()| unpublished.push(file))?,
             }
+        }
+        // A lack of descriptors must not count as a failed write.
+        if let Log::Open(manifest) = log {
+            manifest.open_files(&*self.env)?;
         }
         if let Err(error) = self.write(log, &edit) {
             *log = after_failure(log, &error, &unpublished);
@@ -415,7 +424,7 @@ impl VersionSet {
                 self.rotate_after
             };
             let is_damaged = *std_lock(&self.damaged) == Some(manifest.number);
-            if is_damaged || manifest.is_unfit(least, &self.keys) || !manifest.open_files(&*self.env)? {
+            if is_damaged || manifest.is_unfit(least, &self.keys) || !manifest.has_open_files() {
                 *manifest = self.rewrite(manifest.number)?;
             }
             manifest.append(edit)?;
@@ -669,8 +678,9 @@ impl VersionSet {
 
     /// Where a file lies.
     pub(crate) fn path(&self, file: DataFile<'_>) -> PathBuf {
-        let DataFile::Table(table) = file;
-        if let Some(path) = &table.outside {
+        if let DataFile::Table(table) = file
+            && let Some(path) = &table.outside
+        {
             return path.to_path_buf();
         }
         if std_lock(&self.left_tmp).contains(&file.number()) { file.temporary_name() } else { file.name() }

@@ -5,9 +5,10 @@
 //! reaches the disk, and nobody sees a state that a crash could undo.
 
 use super::ages::Ages;
+use super::bundles::Bundles;
 use super::data_file::DataFile;
 use super::edit::{AddedFile, ClosedWal, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
-use super::file_meta::FileMeta;
+use super::file_meta::{Bundle, Bundled, FileMeta};
 use super::version::Version;
 use crate::fs::filename::FileName;
 use crate::metrics;
@@ -53,6 +54,7 @@ pub(crate) struct StoreState {
     /// Tables that no version names but that may still be on disk.
     pub(crate) obsolete: BTreeSet<u64>,
     pub(crate) keyspaces: BTreeMap<KeyspaceId, KeyspaceState>,
+    pub(crate) bundles: Bundles,
     /// The numbers of the tables that the versions name.
     live: BTreeSet<u64>,
     /// The keyspaces by name. With this index, the time to check an edit does not depend on the number of
@@ -69,14 +71,32 @@ impl StoreState {
         self.keyspaces.values().flat_map(|k| k.version.tables())
     }
 
-    /// Every file that the versions need.
-    pub(crate) fn files(&self) -> impl Iterator<Item = DataFile<'_>> {
-        self.keyspaces.values().flat_map(|k| k.version.files())
+    /// The same with the value tables.
+    pub(crate) fn all_tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
+        self.keyspaces.values().flat_map(|k| k.version.all_tables())
     }
 
-    /// Whether a version needs the file with this number.
+    /// Every file that the versions need.
+    pub(crate) fn files(&self) -> impl Iterator<Item = DataFile<'_>> {
+        let apart = self.all_tables().filter(|table| table.bundled.is_none()).map(DataFile::Table);
+        apart.chain(self.bundles.all().map(|bundle| DataFile::Bundle(bundle)))
+    }
+
+    /// The live tables in one of these files.
+    pub(crate) fn tables_in<'a>(&'a self, file: DataFile<'a>) -> Vec<&'a Arc<FileMeta>> {
+        match file {
+            DataFile::Table(table) => vec![table],
+            DataFile::Bundle(bundle) => {
+                let tables =
+                    self.bundles.get(bundle.number).into_iter().flat_map(|live| live.tables.values());
+                tables.map(|(_, table)| table).collect()
+            }
+        }
+    }
+
+    /// Whether a version needs the table or the bundle with this number.
     pub(crate) fn is_live(&self, number: u64) -> bool {
-        self.live.contains(&number)
+        self.live.contains(&number) || self.bundles.get(number).is_some()
     }
 
     /// Whether a file of this name proves that the state lacks an edit. A table gets its final name only
@@ -179,10 +199,19 @@ impl StoreState {
             if number >= next_file {
                 return Err(format!("table {number} is added, but the number was never given out"));
             }
-            let live = self.live.contains(&number) && !removed.contains(&number);
+            let live = self.is_live(number) && !removed.contains(&number);
             let gone = self.obsolete.contains(&number) || edit.obsolete.contains(&number);
             if live || gone || !added_here.insert(number) {
                 return Err(format!("table {number} is added, but the number is in use"));
+            }
+        }
+        for AddedFile { meta, .. } in edit.added() {
+            let Some(Bundled { bundle, offset }) = &meta.bundled else { continue };
+            let is_of_table = self.live.contains(&bundle.number) || added_here.contains(&bundle.number);
+            let is_gone = self.obsolete.contains(&bundle.number) || edit.obsolete.contains(&bundle.number);
+            let is_inside = offset.checked_add(meta.size).is_some_and(|end| end <= bundle.len);
+            if bundle.number >= next_file || is_of_table || is_gone || !is_inside || meta.is_value_table() {
+                return Err(format!("table {} cannot be in bundle {}", meta.number, bundle.number));
             }
         }
         Ok(())
@@ -203,6 +232,7 @@ impl StoreState {
         self.next_keyspace = self.next_keyspace.max(edit.next_keyspace.unwrap_or(0));
         self.obsolete.extend(&edit.obsolete);
         let kept: BTreeSet<u64> = edit.added().map(|a| a.meta.number).collect();
+        let mut left_bundles = Vec::new();
         for (keyspace, (_, after)) in edit.keyspaces.iter().zip(&checked) {
             let Some(before) = self.keyspaces.get(&keyspace.id) else { continue };
             let removed: BTreeSet<u64> = keyspace.removed.iter().map(|&(_, number)| number).collect();
@@ -221,13 +251,18 @@ impl StoreState {
             let tables = levels.flat_map(|(_, level)| level.tables()).chain(before.version.value_tables());
             // Mark the tables while this state still holds the version. Otherwise the last `FileMeta` of a
             // table could be dropped before the mark, and the table's file would stay.
-            for table in tables.filter(goes).filter(|t| !kept.contains(&t.number)) {
-                table.guard.mark_obsolete();
-                self.obsolete.insert(table.number);
-                self.live.remove(&table.number);
+            for table in tables.filter(goes) {
+                self.bundles.remove(table);
+                left_bundles.extend(table.bundle().cloned());
+                if !kept.contains(&table.number) {
+                    table.guard.mark_obsolete();
+                    self.obsolete.insert(table.number);
+                    self.live.remove(&table.number);
+                }
             }
         }
         self.live.extend(kept);
+        self.take_bundled(edit, &left_bundles);
         // Remove the old names first, because two keyspaces may exchange their names.
         for (id, _) in &checked {
             if let Some(before) = self.keyspaces.remove(id) {
@@ -240,6 +275,18 @@ impl StoreState {
                 self.names.insert(keyspace.record.name.clone(), id);
                 self.keyspaces.insert(id, keyspace);
             }
+        }
+    }
+
+    /// Counts the tables that an edit adds to bundles. Marks those of the bundles that tables have `left`
+    /// which are empty now.
+    fn take_bundled(&mut self, edit: &VersionEdit, left: &[Arc<Bundle>]) {
+        for keyspace in &edit.keyspaces {
+            keyspace.added.iter().for_each(|added| self.bundles.add(keyspace.id, &added.meta));
+        }
+        for bundle in left.iter().filter(|bundle| self.bundles.get(bundle.number).is_none()) {
+            bundle.guard.mark_obsolete();
+            self.obsolete.insert(bundle.number);
         }
     }
 
@@ -257,6 +304,7 @@ impl StoreState {
         let version = std::mem::take(&mut keyspace.version);
         for table in version.all_tables() {
             self.live.remove(&table.number);
+            self.bundles.remove(table);
         }
         as_added(&version).map(|added| (added.meta.number, added)).collect()
     }

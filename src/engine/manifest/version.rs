@@ -11,7 +11,6 @@
 //! If two runs hold the same key, the run at the upper level has the newer entry. At the same level it is the
 //! run with the higher id. User keys are never split: all entries of a user key in a run are in one table.
 
-use super::data_file::DataFile;
 use super::edit::{AddedFile, KeyspaceEdit};
 use super::file_meta::FileMeta;
 use super::run_tables::{RunTables, Totals};
@@ -107,11 +106,6 @@ impl Version {
         self.levels.iter().flat_map(Level::tables)
     }
 
-    /// Every file that the version needs.
-    pub(crate) fn files(&self) -> impl Iterator<Item = DataFile<'_>> {
-        self.all_tables().map(DataFile::Table)
-    }
-
     /// The tables in the levels, and the value tables.
     pub(crate) fn all_tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
         self.tables().chain(self.value_tables())
@@ -142,7 +136,7 @@ impl Version {
     }
 
     /// Every table, with its level and run.
-    pub(super) fn places(&self) -> impl Iterator<Item = (usize, u64, &Arc<FileMeta>)> {
+    pub(crate) fn places(&self) -> impl Iterator<Item = (usize, u64, &Arc<FileMeta>)> {
         let runs =
             self.levels.iter().enumerate().flat_map(|(level, l)| l.runs.iter().map(move |run| (level, run)));
         runs.flat_map(|(level, run)| run.tables.iter().map(move |table| (level, run.id, table)))

@@ -6,14 +6,14 @@ use crate::encryption::{KeySource, Keys, Salvageable};
 use crate::entry::{is_pointer, oldest_seqno};
 use crate::fs::filename::FileName;
 use crate::fs::{Env, LazyFile};
-use crate::manifest::{FileGuard, FileMeta, KeyspaceId, Stamp};
-use crate::tables::{FormatRegistry, check_checksum, verify_by_format};
+use crate::manifest::{FileGuard, FileMeta, KeyspaceId, Stamp, name_in_bundle};
+use crate::tables::{FormatRegistry, bundle, check_checksum, verify_by_format};
 use crate::{Error, Result};
 use esker_table::footer::{FOOTER_LEN, Footer};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{
-    BlockSource, LookupKey, Properties, ReadOptions, SeqNo, Slice, TableError, TableFormat, TableReader,
-    Trailer,
+    BlockSource, ByteSource, LookupKey, Properties, ReadOptions, SeqNo, Slice, TableError, TableFormat,
+    TableReader, Trailer,
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,6 +25,7 @@ pub(crate) const HIGHEST_ID: KeyspaceId = KeyspaceId::MAX - 2;
 /// A table file and the result of its check.
 pub(crate) struct Candidate {
     pub(crate) number: u64,
+    /// The name of its file, and what messages call the table.
     pub(crate) name: FileName,
     pub(crate) path: PathBuf,
     pub(crate) len: u64,
@@ -62,7 +63,33 @@ impl Candidate {
         known: Option<Arc<FileMeta>>,
     ) -> Result<Candidate> {
         let path = name.path(dir);
-        let source = LazyFile::open(env, &path).map_err(|e| Error::io(&path, "open", e))?;
+        let file = LazyFile::open(env, &path).map_err(|e| Error::io(&path, "open", e))?;
+        let Some(meta) = known.clone().filter(|meta| meta.bundled.is_some()) else {
+            return Candidate::examine_bytes(file, dir, keys, name, number, formats, known);
+        };
+        let (len, table) = (file.len(), bundle::table_in(file, &meta));
+        let mut candidate = Candidate::examine_bytes(table, dir, keys, name, number, formats, known)?;
+        if let Some(bundle) = meta.bundle().filter(|bundle| bundle.len != len) {
+            candidate.damage.get_or_insert(format!("its bundle has {len} bytes instead of {}", bundle.len));
+        }
+        Ok(candidate)
+    }
+
+    /// The same for a table whose bytes are at hand. They may be a part of the file `name`.
+    pub(crate) fn examine_bytes(
+        source: Arc<dyn ByteSource>,
+        dir: &Path,
+        keys: &Keys,
+        name: FileName,
+        number: u64,
+        formats: &FormatRegistry,
+        known: Option<Arc<FileMeta>>,
+    ) -> Result<Candidate> {
+        let path = if name.number() == Some(number) {
+            name.path(dir)
+        } else {
+            name_in_bundle(&name.path(dir), number)
+        };
         let (len, recorded) = (source.len(), known.as_ref().map(|meta| (meta.size, meta.key_source.clone())));
         let Salvageable { bytes: source, key_source, damage } =
             keys.salvage_table(source, &path, recorded)?;
@@ -130,6 +157,10 @@ impl Candidate {
             self.damage.get_or_insert(format!("it has {} bytes instead of {}", self.len, meta.size));
         }
         Ok(())
+    }
+
+    pub(crate) fn is_bundled(&self) -> bool {
+        self.name.number() != Some(self.number)
     }
 
     pub(crate) fn is_intact(&self) -> bool {

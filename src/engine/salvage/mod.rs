@@ -60,7 +60,7 @@ impl Salvaged {
         formats: &FormatRegistry,
         scratch: &Scratch,
     ) -> Result<Salvaged> {
-        let name = FileName::Table(table.number);
+        let name = FileName::Table(table.file_number());
         let candidate = Candidate::examine(env, dir, keys, name, table.number, formats, Some(table.clone()))?;
         let mut damage = Vec::new();
         let tombstones = Fragments::new(tombstones_of(&candidate, &mut damage)?);
@@ -121,7 +121,11 @@ impl Rewrite {
         let (found, are_all) = candidate.salvaged(bounds, scratch, &mut what)?;
         what.dedup();
         let (kept, entries) = (found.len(), candidate.entries());
-        let path = candidate.path.with_file_name(FileName::Table(candidate.number).to_string());
+        let path = if candidate.is_bundled() {
+            candidate.path.clone()
+        } else {
+            candidate.path.with_file_name(FileName::Table(candidate.number).to_string())
+        };
         let is_whole = has_tombstones && are_all;
         self.damaged.push(DamagedTable { path, what, kept, entries, is_whole });
         self.streams.push(found.into_stream());

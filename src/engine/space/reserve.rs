@@ -108,8 +108,8 @@ impl Reserve {
         self.own.shrink(wanted.saturating_sub(self.shared.look_again()))
     }
 
-    /// Frees at least `bytes` for a write, but keeps `kept` bytes, which are nothing or the floor. Returns how
-    /// many it has freed.
+    /// Frees at least `bytes` for a write, but keeps `kept` bytes, which are nothing or the floor. Returns
+    /// how many it has freed.
     pub(super) fn lend(&mut self, bytes: u64, kept: u64) -> u64 {
         let kept = self.divide(kept);
         let lent = self.own.lend(bytes, round_up(kept.own));

@@ -26,6 +26,7 @@ use crate::sync::std_lock;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::write::committer::Committer;
 use esker_table::SeqNo;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -120,12 +121,23 @@ pub(crate) struct Locks {
     surveys: Surveys,
     /// Held while a thread reads tables for estimates or for a prefix filter. One at a time is enough.
     pub(crate) counting: Mutex<()>,
+    /// Held while tables move out of bundles. Locked before the claims of their keyspaces.
+    pub(crate) rebundling: Mutex<Rebundling>,
     /// Shared by the threads of a pool while they work on the store. They do not begin once it has left the
     /// pool.
     pub(crate) serving: RwLock<()>,
     pub(crate) has_left: AtomicBool,
     /// Whether a close is doing compactions. A rate limit that is set meanwhile must not hold it up.
     pub(crate) is_catching_up: AtomicBool,
+}
+
+/// What the work on bundles with dead tables remembers.
+#[derive(Debug, Default)]
+pub(crate) struct Rebundling {
+    /// When its last pause began, by the environment's monotonic clock.
+    pub(crate) paused_at: Duration,
+    /// The bundles with a table that could not be copied.
+    pub(crate) damaged: BTreeSet<u64>,
 }
 
 impl Core {

@@ -128,7 +128,8 @@ impl Core {
         }
         let versions = Vec::from_iter(keyspaces.iter().map(|keyspace| keyspace.version()));
         let oldest = versions.iter().filter_map(|version| version.runs().last()?.tables.first());
-        if oldest.take(LOOKED_AT).any(|table| env.is_linked(&FileName::Table(table.number).path(dir))) {
+        if oldest.take(LOOKED_AT).any(|table| env.is_linked(&FileName::Table(table.file_number()).path(dir)))
+        {
             parts.push("a checkpoint or another hard link keeps tables".to_owned());
         }
         if let kept @ 1.. = self.kept_log_size() {

@@ -19,7 +19,7 @@ pub(crate) mod ttl;
 mod unnumbered;
 mod writable;
 
-pub(crate) use self::core::Core;
+pub(crate) use self::core::{Core, Rebundling};
 pub(crate) use backup_lag::BackupLag;
 pub use backup_lag::BackupStats;
 pub(crate) use catch_up::catch_up;

@@ -31,6 +31,9 @@ const COMPACTION_THREADS: (usize, usize) = (2, 32);
 const MIN_SEGMENT: u64 = 1 << 20;
 const MAX_SEGMENT: u64 = 64 << 20;
 
+/// So many small tables are worth a bundle. Fewer are synced side by side in about the same time.
+const BUNDLES_FROM: usize = 16;
+
 /// Returns the key that a key is a part of.
 pub(crate) type KeyOwner = fn(&[u8]) -> Option<&[u8]>;
 
@@ -44,6 +47,7 @@ pub(crate) struct Settings {
     pub(crate) error_if_exists: bool,
     pub(crate) lock_wait: Duration,
     pub(crate) allow_other_files: bool,
+    pub(crate) bundles_from: usize,
     pub(crate) keep_changed_options: bool,
     pub(crate) paused: Vec<String>,
     pub(crate) stop_if_removed: bool,
@@ -111,6 +115,7 @@ impl Default for Settings {
             error_if_exists: false,
             lock_wait: Duration::ZERO,
             allow_other_files: false,
+            bundles_from: BUNDLES_FROM,
             keep_changed_options: true,
             paused: Vec::new(),
             stop_if_removed: true,
@@ -190,6 +195,11 @@ impl Settings {
     /// The memory of the store's pool, if it shares that.
     pub(crate) fn shared_memory(&self) -> Option<&SharedMemory> {
         self.shared.as_ref()?.memory.as_ref()
+    }
+
+    /// Whether the small tables of so many keyspaces share bundles.
+    pub(crate) fn bundles(&self, keyspaces: usize) -> bool {
+        keyspaces >= self.bundles_from.max(1) && !self.is_in_memory
     }
 
     /// The floors of the store's pool, if it shares them.

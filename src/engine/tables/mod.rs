@@ -11,6 +11,8 @@
 
 mod admission;
 mod block_cache;
+pub(crate) mod bundle;
+mod bundler;
 mod level_view;
 mod new_files;
 mod pair_cache;
@@ -26,6 +28,7 @@ mod table_file;
 mod verification;
 
 pub(crate) use block_cache::CachedBlocks;
+pub(crate) use bundler::{BUNDLE_BYTES, Bundler};
 pub(crate) use level_view::{LevelView, SharedView};
 pub(crate) use new_files::{NewFiles, NewTable, UnsyncedTable};
 pub(crate) use pair_cache::Asker;

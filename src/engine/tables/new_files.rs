@@ -4,6 +4,7 @@
 //! the caller. Nothing here renames a table: that happens after the MANIFEST lists it. A job that fails or is
 //! stopped removes what it wrote.
 
+use super::bundler::Bundler;
 use crate::encryption::{FinishedFile, TableOutput};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
@@ -53,6 +54,8 @@ pub(crate) struct NewFiles<'a> {
     pub(crate) name: fn(u64) -> FileName,
     /// Set if the caller syncs the first tables.
     pub(crate) unsynced: Option<Vec<UnsyncedTable>>,
+    /// Set if the caller puts the tables of the levels into bundles.
+    pub(crate) bundler: Option<&'a Bundler>,
 }
 
 /// A table that is being written.
@@ -104,19 +107,41 @@ impl<'a> NewFiles<'a> {
             bytes: Arc::default(),
             name: FileName::TableTmp,
             unsynced: None,
+            bundler: None,
         }
     }
 
+    /// Begins a table in a file of its own.
     pub(crate) fn create(
         &mut self,
         format: &dyn TableFormat,
         options: &WriteOptions,
     ) -> Result<NewTable<'a>> {
+        self.create_in(None, format, options)
+    }
+
+    /// Begins a table for a level, which may go into a bundle.
+    pub(crate) fn create_for_level(
+        &mut self,
+        format: &dyn TableFormat,
+        options: &WriteOptions,
+    ) -> Result<NewTable<'a>> {
+        self.create_in(self.bundler, format, options)
+    }
+
+    fn create_in(
+        &mut self,
+        bundler: Option<&Bundler>,
+        format: &dyn TableFormat,
+        options: &WriteOptions,
+    ) -> Result<NewTable<'a>> {
         let number = self.set.new_file_number();
         let path = (self.name)(number).path(self.dir);
-        let output = TableOutput::create(&**self.env, &path, &self.set.keys)
-            .map_err(|e| Error::io(&path, "create", e))?;
-        self.written.push(number);
+        let create = || bundler.map_or_else(|| self.env.create(&path), |bundler| Ok(bundler.create(number)));
+        let output = TableOutput::new(&self.set.keys, create).map_err(|e| Error::io(&path, "create", e))?;
+        if bundler.is_none() {
+            self.written.push(number);
+        }
         let file = BufferedFile(Arc::new(Mutex::new(Buffer {
             output,
             bytes: Vec::new(),
@@ -148,6 +173,7 @@ impl<'a> NewFiles<'a> {
         }
         let table = UnsyncedTable { path, file };
         match &mut self.unsynced {
+            _ if self.bundler.is_some() && !self.written.contains(&number) => {}
             Some(unsynced) if unsynced.len() < MAX_UNSYNCED => unsynced.push(table),
             _ => table.sync()?,
         }
@@ -176,7 +202,7 @@ impl<'a> NewFiles<'a> {
     /// Like [`hand_over`](NewFiles::hand_over), but makes the names durable first. Also returns the size of
     /// all tables.
     pub(crate) fn hand_over_durably(&mut self) -> Result<(Vec<AddedFile>, u64)> {
-        if !self.done.is_empty() {
+        if !self.written.is_empty() {
             self.env.sync_dir(self.dir).map_err(|e| Error::io(self.dir, "sync", e))?;
         }
         let bytes = self.done.iter().map(|table| table.meta.size).sum();

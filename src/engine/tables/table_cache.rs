@@ -9,6 +9,7 @@
 //! reference to them.
 
 use super::block_cache::CachedBlocks;
+use super::bundle;
 use super::prefix_filter::{Misses, PrefixFilter, PrefixFilterBuilder};
 use super::read_mode::ReadMode;
 use super::registry::FormatRegistry;
@@ -20,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, Evictable, HeldFile, Permit, no_wait};
-use crate::manifest::FileMeta;
+use crate::manifest::{DataFile, FileMeta, StoreState, name_in_bundle};
 use crate::metrics::Metrics;
 use crate::options::TableIo;
 use crate::sorted::sort_by_key;
@@ -123,15 +124,25 @@ impl TableCache {
         file: impl Fn(u64) -> Option<Arc<HeldFile>>,
     ) {
         for slot in self.slots_but(listed) {
-            slot.file.hold_by(|| file(slot.meta.number));
+            slot.file.hold_by(|| file(slot.meta.file_number()));
         }
     }
 
-    /// The slots of all other tables, in the order of their numbers.
+    /// The slots of all tables but these, and but those in these bundles, in the order of their numbers.
     fn slots_but(&self, numbers: &BTreeSet<u64>) -> Vec<Arc<TableSlot>> {
-        let mut slots: Vec<_> =
-            std_lock(&self.shared.slots).values().flatten().filter_map(Weak::upgrade).collect();
-        slots.retain(|slot| !numbers.contains(&slot.meta.number));
+        let all: Vec<Vec<_>> = std_lock(&self.shared.slots)
+            .values()
+            .map(|slots| slots.iter().filter_map(Weak::upgrade).collect())
+            .collect();
+        // A reader may have a table by its slot in an earlier bundle.
+        let left_in = |slots: Vec<Arc<TableSlot>>| {
+            let is_only = slots.len() == 1;
+            slots.into_iter().filter(move |slot| {
+                !numbers.contains(&slot.meta.file_number())
+                    && !(is_only && numbers.contains(&slot.meta.number))
+            })
+        };
+        let mut slots = Vec::from_iter(all.into_iter().flat_map(left_in));
         sort_by_key(&mut slots, |slot| slot.meta.number);
         slots
     }
@@ -150,6 +161,21 @@ impl TableCache {
     /// table of a release before 0.1.5 cannot be verified, and passes.
     pub(crate) fn verify_file(&self, meta: &FileMeta, file: Arc<dyn ByteSource>, path: &Path) -> Result<()> {
         self.shared.verify_file(meta, file, path)
+    }
+
+    /// Verifies the live tables in `bytes`, which should be those of a file of `state`. Errors name `path`.
+    pub(crate) fn verify_data_file(
+        &self,
+        state: &StoreState,
+        file: DataFile<'_>,
+        bytes: Arc<dyn ByteSource>,
+        path: &Path,
+    ) -> Result<()> {
+        state.tables_in(file).into_iter().try_for_each(|table| {
+            let name =
+                if table.bundled.is_some() { name_in_bundle(path, table.number) } else { path.to_owned() };
+            self.verify_file(table, bundle::table_in(bytes.clone(), table), &name)
+        })
     }
 
     /// The slot of this table. Opens no file.
@@ -187,11 +213,16 @@ impl TableCache {
     /// # Errors
     /// `Unsupported`.
     pub(crate) fn check_format(&self, meta: &FileMeta) -> Result<()> {
-        self.shared.format(&self.path(meta.number), meta).map(drop)
+        self.shared.format(&self.name(meta), meta).map(drop)
     }
 
-    /// The path of a table under its final name.
-    pub(crate) fn path(&self, number: u64) -> PathBuf {
+    /// What messages call a table.
+    pub(crate) fn name(&self, table: &FileMeta) -> PathBuf {
+        table.name_in(&self.shared.dir.path)
+    }
+
+    /// The path of a file under its final name.
+    pub(crate) fn file_path(&self, number: u64) -> PathBuf {
         FileName::Table(number).path(&self.shared.dir.path)
     }
 
@@ -329,13 +360,13 @@ impl TableSlot {
 
     /// Verifies all of the file. That takes a new reader, because an open one has parts of it in memory.
     pub(crate) fn verify(&self) -> Result<()> {
-        self.shared.verify_file(&self.meta, self.file.bytes(false)?, &self.file.path())
+        self.shared.verify_file(&self.meta, self.file.bytes(false)?, &self.file.name())
     }
 
     /// Whether the file is damaged although its format finds nothing. Its reads may then be wrong.
     pub(crate) fn has_unnoticed_damage(&self) -> bool {
         let file = self.file.bytes(false);
-        let found = file.and_then(|file| self.shared.verify_by_format(&self.meta, file, &self.file.path()));
+        let found = file.and_then(|file| self.shared.verify_by_format(&self.meta, file, &self.file.name()));
         found.is_ok_and(|found| check_checksum(found, self.meta.checksum).is_err())
     }
 
@@ -407,12 +438,12 @@ impl TableSlot {
         if let Some(table) = self.cached.get() {
             return Ok(table);
         }
-        no_wait::check().map_err(|e| Error::io(&self.file.path(), "open", e))?;
+        no_wait::check().map_err(|e| Error::io(&self.file.name(), "open", e))?;
         let _one_at_a_time = std_lock(&self.opening);
         if let Some(table) = self.resident().cloned().or_else(|| self.cached.get()) {
             return Ok(table);
         }
-        let (path, quota) = (self.file.path(), self.shared.dir.env.table_quota());
+        let (path, quota) = (self.file.name(), self.shared.dir.env.table_quota());
         let (format, permit) = (self.shared.format(&path, &self.meta)?, quota.resident());
         let bytes = self.shared.keys.open_table(
             self.file.bytes(permit.is_some())?,
@@ -441,6 +472,7 @@ impl TableSlot {
                 && mine.clipped == meta.clipped
                 && mine.seqno_override == meta.seqno_override
                 && mine.size == meta.size
+                && mine.file_number() == meta.file_number()
                 && mine.range_tombstones == meta.range_tombstones
                 && mine.kept_tombstones == meta.kept_tombstones)
     }

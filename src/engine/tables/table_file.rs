@@ -1,11 +1,12 @@
 //! [`TableFile`]: finds and opens the file of a table, as often as eviction makes that necessary.
 
+use super::bundle;
 use super::read_mode::{MappedTable, ReadMode};
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, HeldFile, Hold, LazyFile, Opened, Permit, if_room};
-use crate::manifest::FileMeta;
+use crate::manifest::{DataFile, FileMeta};
 use crate::options::TableIo;
 use crate::sync::std_lock;
 use esker_table::ByteSource;
@@ -46,10 +47,15 @@ impl TableFile {
         Arc::new(TableFile { dir: dir.clone(), meta: meta.clone(), held: Mutex::default() })
     }
 
-    /// The final path.
-    pub(super) fn path(&self) -> PathBuf {
-        let inside = || FileName::Table(self.meta.number).path(&self.dir.path);
+    /// The final path of the file.
+    fn path(&self) -> PathBuf {
+        let inside = || FileName::Table(self.meta.file_number()).path(&self.dir.path);
         self.meta.outside.as_deref().map_or_else(inside, Path::to_path_buf)
+    }
+
+    /// What messages call the table.
+    pub(super) fn name(&self) -> PathBuf {
+        self.meta.outside.as_deref().map_or_else(|| self.meta.name_in(&self.dir.path), Path::to_path_buf)
     }
 
     /// Whether the engine wrote the file, and maps are allowed.
@@ -68,7 +74,9 @@ impl TableFile {
             if error.kind() == io::ErrorKind::NotFound { call(&path) } else { Err(error) }
         };
         call(&self.path())
-            .or_else(|error| if_missing(error, FileName::TableTmp(self.meta.number).path(&self.dir.path)))
+            .or_else(|error| {
+                if_missing(error, DataFile::of(&self.meta).temporary_name().path(&self.dir.path))
+            })
             .or_else(|error| if_missing(error, self.path()))
     }
 
@@ -99,24 +107,26 @@ impl TableFile {
     }
 
     fn map(&self) -> Opened {
-        match &*std_lock(&self.held) {
+        let file = match &*std_lock(&self.held) {
             Some(held) => held.map(),
-            None => self.at_path(|path| self.dir.env.map(path, self.meta.size)),
-        }
+            None => self.at_path(|path| self.dir.env.map(path, DataFile::of(&self.meta).len())),
+        };
+        Ok(bundle::table_in(file?, &self.meta))
     }
 
     fn open(&self) -> Opened {
         let open = |env: &dyn Env, path: &Path| env.open(path);
-        match &*std_lock(&self.held) {
+        let file = match &*std_lock(&self.held) {
             Some(held) => held.open(open),
             None => self.at_path(|path| open(&*self.dir.env, path)),
-        }
+        };
+        Ok(bundle::table_in(file?, &self.meta))
     }
 
-    /// The file's bytes. Only a resident table is mapped, because only its permit counts a map.
+    /// The table's bytes. Only a resident table is mapped, because only its permit counts a map.
     pub(super) fn bytes(self: &Arc<Self>, is_resident: bool) -> Result<Arc<dyn ByteSource>> {
-        let len = self.len().map_err(|e| self.fail(e))?;
-        self.check_len(len)?;
+        self.check_len(self.len().map_err(|e| self.fail(e))?)?;
+        let len = self.meta.size;
         let this = self.clone();
         let map = if is_resident && self.may_be_mapped() { if_room(self.map()) } else { Ok(None) };
         let Some(map) = map.map_err(|e| self.fail(e))? else {
@@ -131,23 +141,23 @@ impl TableFile {
         Ok(Arc::new(MappedTable::new(map, file, &self.dir.read_mode, &self.meta.guard)))
     }
 
-    /// The file's bytes as the device has them.
+    /// The table's bytes as the device has them.
     pub(super) fn open_direct(&self) -> Result<Arc<dyn ByteSource>> {
         let file = self.at_path(|path| self.dir.env.open_direct(path)).map_err(|e| self.fail(e))?;
-        self.check_len(file.len()).map(|()| file)
+        self.check_len(file.len()).map(|()| bundle::table_in(file, &self.meta))
     }
 
     fn check_len(&self, len: u64) -> Result<()> {
-        let size = self.meta.size;
+        let size = DataFile::of(&self.meta).len();
         if len != size {
             let what = format!("the file has {len} bytes, but the MANIFEST says {size}");
-            return Err(Error::corruption(&self.path(), len.min(size), what));
+            return Err(Error::corruption(&self.name(), len.min(size), what));
         }
         Ok(())
     }
 
     fn fail(&self, error: io::Error) -> Error {
-        let (path, size) = (self.path(), self.meta.size);
+        let (path, size) = (self.name(), DataFile::of(&self.meta).len());
         match error.kind() {
             io::ErrorKind::NotFound if self.dir.is_closed() => Error::Closed,
             io::ErrorKind::NotFound => {

@@ -143,7 +143,7 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
             .all(|named| moment.segments.iter().any(|(number, _)| number == named)),
         "a copy lacks a segment that its MANIFEST names"
     );
-    moment.state.files().try_for_each(|file| link(core, file, tmp))?;
+    moment.state.files().try_for_each(|file| link(core, &moment.state, file, tmp))?;
     copy_log(core, &moment.segments, &moment.state, Recovery::Absolute, tmp)?;
     core.retention.lock().for_a_copy().write(env, tmp, &moment.keys)?;
     key_file::save(env, tmp, &moment.keys)?;
@@ -156,7 +156,7 @@ fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
     let (_still, env, dir) = (core.hold_still(), core.store.env.as_ref(), &core.store.dir);
     let (state, keys) = (core.store.versions.state(), resting_keys(core)?);
     sync_resting(core)?;
-    state.files().try_for_each(|file| link(core, file, tmp))?;
+    state.files().try_for_each(|file| link(core, &state, file, tmp))?;
     core.retention.lock().for_a_copy().write(env, tmp, &keys)?;
     key_file::save(env, tmp, &keys)?;
     let current = copy_manifest(core, env, tmp)?;
@@ -331,16 +331,17 @@ fn chain(LogFiles { env, dir, keys }: LogFiles<'_>, state: &StoreState, last: u6
     Ok(segments)
 }
 
-/// Links a table into `tmp`. If the file system does not support links, copies it and verifies the copy.
-fn link(core: &Core, file: DataFile<'_>, tmp: &Path) -> Result<()> {
-    let (env, DataFile::Table(table)) = (&*core.store.env, file);
+/// Links a file of `state` into `tmp`. If the file system does not support links, copies it and verifies the
+/// copy.
+fn link(core: &Core, state: &StoreState, file: DataFile<'_>, tmp: &Path) -> Result<()> {
+    let env = &*core.store.env;
     let (from, to) = (core.store.versions.path(file), file.name().path(tmp));
     match env.hard_link(&from, &to) {
         Err(error) if refuses_links(error.kind()) => copy(env, &from, file.len(), env, &to)?,
         linked => return linked.map_err(|error| Error::io(&to, "link", error)),
     }
     let copied = env.open(&to).map_err(|error| Error::io(&to, "open", error))?;
-    core.caches.tables.verify_file(table, copied, &from)
+    core.caches.tables.verify_data_file(state, file, copied, &from)
 }
 
 fn len_of(env: &dyn Env, path: &Path) -> Result<u64> {

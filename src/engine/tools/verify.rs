@@ -5,7 +5,7 @@ use crate::api::Db;
 use crate::background;
 use crate::error::{Error, Result};
 use crate::key_file;
-use crate::manifest::{DataFile, FileMeta};
+use crate::manifest::FileMeta;
 use crate::options::Recovery;
 use crate::store::{Core, known_log};
 use crate::wal::{self, TornLog};
@@ -104,7 +104,7 @@ impl Db {
     }
 }
 
-/// Reads the live tables whose numbers are `wanted`, the MANIFEST and the log. If the store accepts writes,
+/// Reads the live tables whose files are `wanted`, the MANIFEST and the log. If the store accepts writes,
 /// syncs the log first and reads only the synced part, so that records still being written are not mistaken
 /// for damage.
 pub(super) fn verify(core: &Core, wanted: impl Fn(u64) -> bool) -> Result<VerifyReport> {
@@ -114,11 +114,8 @@ pub(super) fn verify(core: &Core, wanted: impl Fn(u64) -> bool) -> Result<Verify
     for keyspace in core.all_keyspaces() {
         // A store that is closed meanwhile keeps the tables of a read state that has readers.
         let _reader = keyspace.read_state();
-        for file in keyspace.version().files() {
-            match file {
-                DataFile::Table(table) if wanted(table.number) => verify_table(core, table, &mut report)?,
-                DataFile::Table(_) => {}
-            }
+        for table in keyspace.version().all_tables().filter(|table| wanted(table.file_number())) {
+            verify_table(core, table, &mut report)?;
         }
     }
     report.note(core.store.versions.verify())?;

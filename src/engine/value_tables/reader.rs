@@ -70,7 +70,7 @@ impl ValueTables {
             found.filter(|found| is_lasting(found.trailer) && [seqno, 0].contains(&found.trailer.seqno()));
         found.map(|found| found.value).ok_or_else(|| {
             let what = format!("it lacks the value of `{}` with the sequence number {seqno}", shown(key));
-            Error::corruption(&self.cache.path(at.table), 0, what)
+            Error::corruption(&self.cache.file_path(at.table), 0, what)
         })
     }
 

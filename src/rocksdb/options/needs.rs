@@ -115,6 +115,8 @@ impl<'a> Needs<'a> {
             .durability(Durability::Buffered)
             .without_timed_syncs()
             .keep_changed_options(false)
+            // Programs copy the files that `live_files` names.
+            .bundles_from(usize::MAX)
             .allow_other_files(true);
         let mut shares: Vec<Share> = Vec::new();
         if let Some(joined) = self.cache()? {

@@ -148,5 +148,18 @@ fn has_unreadable_record(heads: &Keyspace, snapshot: &Snapshot, leaf: u16) -> bo
 fn is_in(error: &esker::Error, number: u64) -> bool {
     use esker::Error::{Corruption, Io, MissingFile};
     let (Corruption { path, .. } | Io { path, .. } | MissingFile { path, .. }) = error else { return false };
-    path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()) == Some(number)
+    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    // Table 25 is `000025.sst`, or `000030.sst#25` in a bundle.
+    let table = name.rsplit_once('#').map(|(_, table)| table).or_else(|| path.file_stem()?.to_str());
+    table.and_then(|table| table.parse().ok()) == Some(number)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_error_names_its_table_also_in_a_bundle() {
+        let missing = |path: &str| esker::Error::MissingFile { path: path.into(), what: String::new() };
+        let paths = ["a#30/000025.sst", "000030.sst#25", "000025.sst#30"];
+        assert_eq!(paths.map(|path| super::is_in(&missing(path), 25)), [true, true, false]);
+    }
 }

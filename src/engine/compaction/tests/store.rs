@@ -185,6 +185,7 @@ impl Store {
             threads: 1 + self.seqno as usize % 3,
             rate: None,
             is_thorough: true,
+            bundler: None,
         }
     }
 

@@ -7,7 +7,7 @@ use super::digest::Digest;
 use crate::error::Result;
 use crate::fs::Env;
 use crate::fs::filename::CHECKSUMS;
-use crate::manifest::{FileMeta, StoreState};
+use crate::manifest::{DataFile, StoreState};
 use crate::record::text::{TextFormat, numbers};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,8 +17,8 @@ const FORMAT: TextFormat = TextFormat { name: "esker-checksums", version: 1, adv
 /// Identifies a table within its store, even if a repair has reused the table's file number.
 pub(super) type TableKey = [u64; 4];
 
-pub(super) fn key(state: &StoreState, table: &FileMeta) -> TableKey {
-    [table.number, table.size, table.created_millis, state.repaired]
+pub(super) fn key(state: &StoreState, file: DataFile<'_>) -> TableKey {
+    [file.number(), file.len(), file.created_millis(), state.repaired]
 }
 
 /// The known digests of tables.

@@ -176,7 +176,7 @@ impl ClusterBackup {
         }
         let dir = pool.storage.path(&catalog::full_name(self.new.number)).join(node);
         let db = in_place::open_with(original, pool, dir, files.clone(), builder)?;
-        let report = verify(db.core(), |table| !skipped.contains(&table))?;
+        let report = verify(db.core(), |file| !skipped.contains(&file))?;
         report.problems.into_iter().next().map_or(Ok(Some(db)), Err)
     }
 

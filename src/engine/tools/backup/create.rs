@@ -215,9 +215,9 @@ impl Run<'_> {
         self.add_side_files(keys)?;
         let files = Vec::from_iter(state.files());
         let added = self.new.backups.storage.for_each(&files, |&file| self.add_table(state, file))?;
-        for (file @ DataFile::Table(table), pieces) in files.into_iter().zip(added) {
+        for (file, pieces) in files.into_iter().zip(added) {
             if let [whole] = &pieces[..] {
-                self.found.0.insert(checksums::key(state, table), whole.digest);
+                self.found.0.insert(checksums::key(state, file), whole.digest);
             }
             self.files.insert(file.name().to_string(), pieces);
         }
@@ -241,16 +241,16 @@ impl Run<'_> {
     }
 
     fn add_table(&self, state: &StoreState, file: DataFile<'_>) -> Result<Vec<Stored>> {
-        let (core, DataFile::Table(table), name) = (self.core, file, file.name().to_string());
+        let (core, name) = (self.core, file.name().to_string());
         self.check_wanted()?;
-        let digest = self.known.0.get(&checksums::key(state, table));
+        let digest = self.known.0.get(&checksums::key(state, file));
         if let Some(shared) = digest.and_then(|digest| self.new.known(&name, file.len(), *digest)) {
             return Ok(vec![shared]);
         }
         self.check_room(state)?;
         let path = core.store.versions.path(file);
         let bytes = SteadyFile::new(open(self.env, &path)?, file.len());
-        let check = || core.caches.tables.verify_file(table, bytes.clone(), &path);
+        let check = || core.caches.tables.verify_data_file(state, file, bytes.clone(), &path);
         self.new.add(&name, Content::of(&*bytes, &path, file.len()), check)
     }
 

@@ -9,7 +9,7 @@ use crate::fs::{Env, foreign};
 use crate::key_file;
 use crate::manifest::{self, StoreState, VersionEdit};
 use crate::record::{HEADER_LEN, Link, LogKind, Record, Salvage, peek_header};
-use crate::tables::FormatRegistry;
+use crate::tables::{FormatRegistry, bundle};
 use crate::{Error, Result};
 use esker_table::{
     BlockSource, ByteSource, Kind, Properties, ReadOptions, Run, TableFormat, Trailer, Verify,
@@ -172,6 +172,29 @@ pub(crate) fn inspect_in(
     foreign::refuse_at(env, path)?;
     let source = env.open(path).map_err(|e| Error::io(path, "open", e))?;
     let keys = options.encryption_key.as_ref().map_or(Ok(Keys::NONE), |key| keys_near(env, path, key))?;
+    let places = bundle::list(&*source, path)?;
+    if places.is_empty() {
+        return inspect_file(env, source, path, &keys, options, out);
+    }
+    line!(out, "a bundle of {} tables, some of which the store may have replaced", places.len());
+    let mut outcome = Ok(());
+    for place in places {
+        line!(out, "{:>10}  table {}", place.offset, place.table);
+        let (bytes, name) = (place.bytes_in(source.clone()), manifest::name_in_bundle(path, place.table));
+        outcome = outcome.and(inspect_file(env, bytes, &name, &keys, options, out));
+    }
+    outcome
+}
+
+/// Shows a file that is no bundle, or a table in one.
+fn inspect_file(
+    env: &dyn Env,
+    source: Arc<dyn ByteSource>,
+    path: &Path,
+    keys: &Keys,
+    options: &InspectOptions,
+    out: &mut dyn FnMut(Inspected<'_>),
+) -> Result<()> {
     let key_source = KeySource::of_file(&*source, path)?;
     let source = keys.open_table(source, path, key_source.as_ref())?;
     let name = path.file_name().and_then(|name| name.to_str()).and_then(FileName::parse);
@@ -197,7 +220,7 @@ pub(crate) fn inspect_in(
     // An adopted segment is both.
     let is_table = format.is_some() && !matches!(name, Some(FileName::Wal(_)));
     if let Some((kind, number)) = log.filter(|&(kind, _)| !(kind == LogKind::Wal && is_table)) {
-        let salvage = Salvage::open(source, path, kind, number, &keys)?;
+        let salvage = Salvage::open(source, path, kind, number, keys)?;
         let mut records = Records { path, salvage, shown: 0, damage: None };
         match kind {
             LogKind::Wal => inspect_segment(&mut records, number, options, out),

@@ -7,7 +7,7 @@ use crate::manifest::{
     self, Ages, Bypassed, DecodeError, FileMeta, KeyspaceId, KeyspaceRecord, Loaded, StoreState, VersionEdit,
 };
 use crate::options::Recovery;
-use crate::record::{LogEnd, LogKind, Salvage};
+use crate::record::{HEADER_LEN, LogEnd, LogKind, Salvage};
 use crate::salvage::HIGHEST_ID;
 use crate::sorted::FlatMap;
 use crate::{Error, Result};
@@ -37,6 +37,8 @@ pub(super) struct Knowledge {
     current: Option<u64>,
     /// Tables that were added and not removed, according to the readable edits.
     pub(super) tables: BTreeMap<u64, (KeyspaceId, Arc<FileMeta>)>,
+    /// The bundles that the MANIFEST's snapshot names. Their tables that it does not name were dead by then.
+    pub(super) listed_bundles: BTreeSet<u64>,
     /// Tables that were removed.
     pub(super) removed: BTreeSet<u64>,
     pub(super) next_keyspace: KeyspaceId,
@@ -211,6 +213,8 @@ impl Knowledge {
             let problem = self.replay(files, mirror, number, 0)?.err();
             self.problems.extend(problem);
         }
+        let in_snapshot = edits.get(&(HEADER_LEN as u64)).into_iter().flat_map(VersionEdit::added);
+        self.listed_bundles.extend(in_snapshot.filter_map(|added| Some(added.meta.bundle()?.number)));
         let has_edits = !edits.is_empty();
         edits.into_values().for_each(|edit| self.learn(edit));
         Ok(has_edits)

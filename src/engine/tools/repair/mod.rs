@@ -11,9 +11,12 @@
 //!    rewritten as one run. They are also rewritten if a table is damaged, if the log has entries that the
 //!    tables have lost, or if the keyspace has a merge operator.
 //!
+//! A bundle stays only by the first method, and only if all of its live tables do.
+//!
 //! Nothing is deleted. Replaced files are hard-linked into the directory `lost` before the new MANIFEST takes
 //! effect. An interrupted repair leaves the store either as it was or repaired.
 
+mod finder;
 mod knowledge;
 mod log;
 mod rebuild;
@@ -37,6 +40,7 @@ use crate::tables::FormatRegistry;
 use crate::value_tables::ValueRepair;
 use crate::{Error, Result, wal};
 use esker_table::TableFormat;
+use finder::Finder;
 use knowledge::Knowledge;
 use log::OldLog;
 use std::collections::{BTreeMap, BTreeSet};
@@ -233,21 +237,8 @@ impl<'a> Repair<'a> {
         if trusted.is_none() {
             known.note_marks(&names);
         }
-        let mut candidates = BTreeMap::new();
-        for &name in &names {
-            let (FileName::Table(number) | FileName::TableTmp(number)) = name else { continue };
-            let wanted = match &trusted {
-                Some(state) => state.is_live(number),
-                None => !known.removed.contains(&number),
-            };
-            // If a table exists under both names, the file with the final name is used. It comes first in
-            // `names`.
-            if wanted && !candidates.contains_key(&number) {
-                let meta = known.tables.get(&number).map(|(_, meta)| Arc::clone(meta));
-                candidates
-                    .insert(number, Candidate::examine(shared, dir, keys, name, number, formats, meta)?);
-            }
-        }
+        let finder = Finder { env: shared, dir, keys, formats, known: &known, trusted: trusted.as_ref() };
+        let mut candidates = finder.candidates(&names)?;
         // The copy of the limits may name a MANIFEST that is gone. The new one must not pass for it.
         let numbers = names.iter().filter_map(|name| name.number()).chain(known.bypassed.limits.manifest());
         let highest = numbers.max().unwrap_or(0);

@@ -33,6 +33,11 @@ impl Repair<'_> {
     /// surviving entries.
     pub(super) fn in_place(&mut self, state: &StoreState) -> Result<VersionEdit> {
         let mut edit = state.snapshot();
+        let given_up: BTreeSet<u64> = edit
+            .added()
+            .filter(|file| file.meta.bundled.is_some() && !self.is_intact(file))
+            .map(|file| file.meta.file_number())
+            .collect();
         for keyspace in &mut edit.keyspaces {
             if self.has_lost_edit_for_log(state)
                 && let Some(record) = &mut keyspace.record
@@ -43,7 +48,7 @@ impl Repair<'_> {
             let mut files = std::mem::take(&mut keyspace.added);
             files.retain(|file| !file.meta.is_value_table());
             for file in &files {
-                if self.is_intact(file) {
+                if self.is_intact(file) && !given_up.contains(&file.meta.file_number()) {
                     self.report.tables_kept += 1;
                     keyspace.added.push(file.clone());
                 } else {
@@ -155,7 +160,7 @@ impl Repair<'_> {
         files: &[AddedFile],
     ) -> Result<Vec<AddedFile>> {
         let meta = &file.meta;
-        let path = FileName::Table(meta.number).path(self.output.dir);
+        let path = meta.name_in(self.output.dir);
         let mut rewrite = Rewrite::default();
         match self.candidates.get(&meta.number) {
             Some(candidate) => {
@@ -357,19 +362,19 @@ impl Repair<'_> {
     /// Returns whether there are any.
     fn report_unusable(&mut self) -> bool {
         let before = self.report.damaged_tables.len();
-        let mut report = |number, what: String, entries| {
-            let path = FileName::Table(number).path(self.output.dir);
+        let dir = self.output.dir;
+        let mut report = |path, what: String, entries| {
             self.report.damaged_tables.push(DamagedTable::lost(path, what, entries));
         };
         for (&number, (_, meta)) in &self.known.tables {
             if !self.candidates.contains_key(&number) && !meta.is_value_table() {
-                report(number, "it is missing".to_owned(), Some(meta.entries));
+                report(meta.name_in(dir), "it is missing".to_owned(), Some(meta.entries));
             }
         }
         // A table that was never finished was never part of the store.
         let is_lost = |c: &&Candidate| !c.is_usable() && !matches!(c.name, FileName::TableTmp(_));
         for candidate in self.candidates.values().filter(is_lost) {
-            report(candidate.number, candidate.damage.clone().unwrap_or_default(), candidate.entries());
+            report(candidate.path.clone(), candidate.damage.clone().unwrap_or_default(), candidate.entries());
         }
         self.report.damaged_tables.len() > before
     }
@@ -454,6 +459,7 @@ impl Repair<'_> {
         // that an entry of a newer table already contains. In one run, a compaction always sees both entries.
         if !damaged
             && nothing_rescued
+            && !numbers.iter().any(|number| self.candidates.get(number).is_some_and(Candidate::is_bundled))
             && record.merge_operator.is_none()
             && let Some(layers) = layers(&mut metas)
         {

@@ -236,6 +236,7 @@ impl Store {
             value_bytes: None,
             own: true,
             outside: None,
+            bundled: None,
             key_source: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
