@@ -126,20 +126,20 @@ impl World {
             .fold((0, 0), |(files, bytes), (_, len)| (files + 1, bytes + len))
     }
 
-    /// The lengths of the store's files that hold several tables.
-    fn bundles(&self) -> Vec<u64> {
+    /// Whether the store has a file that holds several tables.
+    fn has_bundles(&self) -> bool {
         let is_bundle = |path: &str| {
             path.strip_prefix(&format!("/{DIR}/"))
                 .is_some_and(|name| name.ends_with(".sst") && !name.contains('/'))
                 && self.env.read_file(path).is_ok_and(|bytes| bytes.starts_with(b"esker bundle"))
         };
-        self.env.files().into_iter().filter(|(path, _)| is_bundle(path)).map(|(_, len)| len).collect()
+        self.env.files().iter().any(|(path, _)| is_bundle(path))
     }
 
     /// The directory must have the live tables and no leftover files.
     pub(super) fn check_files(&self) -> Check {
         let live: u64 = self.db()?.stats().keyspaces.iter().map(tables).sum();
-        let files = if self.bundles().is_empty() { live } else { call!(Db::table_files(self.db()?)) };
+        let files = if self.has_bundles() { call!(Db::table_files(self.db()?)) } else { live };
         let found = [".sst", ".tmp", ".spill", "MANIFEST", ".mirror"].map(|part| self.files_with(part).0);
         let of_side_files = SIDE_FILES.iter().map(|name| self.files_with(name).0).sum();
         ensure!(
@@ -175,8 +175,6 @@ impl World {
             return Ok(());
         }
         let ((_, in_tables), (_, in_log)) = (self.files_with(".sst"), self.files_with(".wal"));
-        // A bundle may stay for a while until half of it is dead.
-        let in_tables = in_tables - self.bundles().iter().sum::<u64>() / 2;
         ensure!(in_tables <= most, "tables take {in_tables} bytes at rest, not {most} at most");
         let most = 2 * (self.store.memory as u64 + self.store.segment);
         ensure!(
